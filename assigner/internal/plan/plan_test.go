@@ -254,7 +254,7 @@ func TestPlanOfIndexersWithRoles(t *testing.T) {
 		{"once", View{Indexers: []Indexer{but(ours("A", "p:-4"), lost), but(ours("B", "p:4"), filling)}}, ""},
 		{"a lost owner's chain is gone on with from its holder", View{Indexers: []Indexer{ours("A", "p:-4"), but(ours("B", "p:4"), lost), but(ours("C", ""), frozen)}}, "p>A"},
 		{"a lost owner's chain begins anew if nobody has it", View{Indexers: []Indexer{but(ours("A", "p"), lost), ours("B", "")}}, "p>B"},
-		{"a drained owner's chain moves and is fetched", View{Indexers: []Indexer{but(ours("A", "p"), drained), ours("B", "")}}, "p>B<A p^B"},
+		{"a drained owner's chain moves", View{Indexers: []Indexer{but(ours("A", "p"), drained), ours("B", "")}}, "p>B<A"},
 		{"a drained holder is not let go before", View{Indexers: []Indexer{but(ours("A", "p:-4"), drained), but(ours("B", "p:4"), filling)}}, ""},
 		{"one without an ad is let go, though the new owner has none either",
 			View{Indexers: []Indexer{but(but(ours("A", "p:-4"), drained), nothing), but(ours("B", "p"), height(0))}}, "p!A"},

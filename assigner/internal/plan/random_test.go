@@ -184,6 +184,10 @@ func (v View) do(s Step) {
 	case Close:
 		h.stop(ix.ID)
 	case Backfill:
+		if h == nil { // a fill makes the indexer a holder
+			ix.Held = append(ix.Held, Held{Publisher: s.Publisher, Role: admin.RoleHolder})
+			h = &ix.Held[len(ix.Held)-1]
+		}
 		h.Filling = true
 	case Release:
 		ix.Held = slices.DeleteFunc(ix.Held, func(h Held) bool { return h.Publisher == s.Publisher })
@@ -254,6 +258,9 @@ func checkStep(v View, s Step) string {
 	h := target.held(s.Publisher)
 	if s.Kind == Assign || s.Kind == Handoff {
 		return checkGift(v, s, target, h)
+	}
+	if FillOf(s) != nil && !target.Plain && !target.Frozen && !target.Draining {
+		return "" // any active indexer may fill a single range
 	}
 	switch {
 	case target.Plain && s.Kind != Release, h == nil:
@@ -402,12 +409,13 @@ func TestPlanKeepsItsRules(t *testing.T) {
 			checkConvergence(t, v)
 			continue
 		}
-		// The plan must converge. The next two plans may contain only the following steps, and the third must be empty:
+		// The plan must converge. The next four plans may contain only the following steps, and the fifth must be empty:
 		//   - Releases. A draining indexer can drop content once the steps have completed other replicas, and a publisher that only
 		//     this indexer had may then be stale.
 		//   - Steps for a released publisher. An owner that continued from the released indexer may now count as the successor of
 		//     another indexer whose range ends at the same ad, so the planner no longer waits for that one.
 		//   - Balancing moves for a publisher that had a step in the first plan, because a plan does not also move such a publisher.
+		//   - Backfills, which wait until the new owners have reported their ranges. A plan fills one hole of a publisher.
 		//   - The closing of a frozen owner that is left over once the first plan has added enough other owners.
 		after := apply(v, steps)
 		gone := make(map[peer.ID]bool)
@@ -424,11 +432,11 @@ func TestPlanKeepsItsRules(t *testing.T) {
 		for _, s := range steps {
 			moved[s.Publisher] = true
 		}
-		for range 2 {
+		for range 4 {
 			again := Plan(after)
 			for _, s := range again {
 				isLeftOver := s.Kind == Close && s.Why == ReasonFrozen
-				later := s.Kind == Release || gone[s.Publisher] || (s.Why == ReasonBalance || isLeftOver) && moved[s.Publisher]
+				later := s.Kind == Release || s.Kind == Backfill || gone[s.Publisher] || (s.Why == ReasonBalance || isLeftOver) && moved[s.Publisher]
 				if !later || checkStep(after, s) != "" {
 					t.Fatalf("%s is followed by %s for\n%+v", text(steps), text(again), v)
 				}

@@ -72,7 +72,7 @@ func TestPlanWithZones(t *testing.T) {
 		{"a frozen owner",
 			pool(zoned("a1", "p"), zoned("a2", ""), but(zoned("b1", "p:-4"), full), zoned("b2", "")), "p>b2<b1", "p>a2<b1"},
 		{"a drain",
-			pool(zoned("a1", "p"), zoned("a2", ""), but(zoned("b1", "p"), draining), zoned("b2", "")), "p>b2<b1 p^b2", "p>a2<b1 p^a2"},
+			pool(zoned("a1", "p"), zoned("a2", ""), but(zoned("b1", "p"), draining), zoned("b2", "")), "p>b2<b1", "p>a2<b1"},
 		{"owners in one zone",
 			pool(zoned("a1", "p"), zoned("a2", "p"), zoned("b1", "")), "p>b1<a1", ""},
 		{"a lost owner does not prevent the move",
@@ -182,22 +182,44 @@ func (h *zoneHistory) fail(format string, args ...any) {
 	for _, ix := range h.v.Indexers {
 		h.log = append(h.log, fmt.Sprintf("%s in %q: frozen %t, draining %t, lost %t", string(ix.ID), ix.Zone, ix.Frozen, ix.Draining, ix.Lost))
 		for _, held := range ix.Held {
-			h.log = append(h.log, fmt.Sprint("\t", string(held.Publisher), " ", held.Role, " ", held.Ranges))
+			h.log = append(h.log, fmt.Sprint("\t", string(held.Publisher), " ", held.Role, " ", held.Ranges, held.spans))
 		}
 	}
 	h.t.Fatalf("%s, with %d replicas, after\n%s", fmt.Sprintf(format, args...), h.v.Replication, strings.Join(h.log, "\n"))
 }
 
+// order returns a layout that lists all ads at which ranges end, the oldest first.
+func (h *zoneHistory) order() *admin.Layout {
+	layout := new(admin.Layout)
+	for n := range h.ads {
+		layout.Order = append(layout.Order, fmt.Sprint("ad", n+1))
+	}
+	return layout
+}
+
+// finishBackfill stores the content that step s has asked for: the whole chain, or a span from the top of a hole to the nearest stop.
+func (h *zoneHistory) finishBackfill(held *Held, s Step) {
+	held.Filling = false
+	request := FillOf(s)
+	if request == nil {
+		held.Ranges = []admin.Range{{}}
+		return
+	}
+	span, order := admin.Range{To: request.Top}, h.order().Order
+	for _, ad := range order[:slices.Index(order, request.Top)] {
+		if slices.Contains(request.Stops, ad) {
+			span.From = ad
+		}
+	}
+	held.spans, held.filled = append(slices.Clone(held.spans), span), true
+}
+
 // replicas counts the complete replicas of p. It ignores the indexers in the given zones.
 func (h *zoneHistory) replicas(p peer.ID, without ...string) int {
-	order := new(admin.Layout)
-	for n := range h.ads {
-		order.Order = append(order.Order, fmt.Sprint("ad", n+1))
-	}
-	parts := []holdings.Part{holdings.Part{Layout: order}.OrderOnly()}
+	parts := []holdings.Part{holdings.Part{Layout: h.order()}.OrderOnly()}
 	for _, ix := range h.v.Indexers {
 		if held := ix.held(p); held != nil && !ix.Lost && (ix.Zone == "" || !slices.Contains(without, ix.Zone)) {
-			parts = append(parts, holdings.Part{Ranges: held.Ranges})
+			parts = append(parts, holdings.Part{Ranges: held.Ranges, Spans: held.spans})
 		}
 	}
 	return holdings.Copies(parts, admin.Range{}, 0, h.v.Replication)
@@ -239,9 +261,9 @@ func (h *zoneHistory) execute(steps []Step) {
 		h.v = apply(h.v, []Step{s})
 		if held := h.v.find(s.Indexer).held(p); held != nil {
 			held.Height, held.Mark, held.Current, held.Weight = 5, "5", true, 1
-			held.Load = float64(p[0] % 4)
+			held.Load, held.layout = float64(p[0]%4), h.order()
 			if held.Filling {
-				held.Filling, held.Ranges = false, []admin.Range{{}}
+				h.finishBackfill(held, s)
 			}
 		}
 		if !IsMove(s.Why) && s.Kind != Release {
@@ -290,7 +312,7 @@ func (h *zoneHistory) disturb(newZone func() string) {
 	case "freeze":
 		ix.Frozen = true
 		for i, held := range ix.Held {
-			if last := len(held.Ranges) - 1; held.Ranges[last].To == "" {
+			if last := len(held.Ranges) - 1; last >= 0 && held.Ranges[last].To == "" {
 				ix.Held[i].Ranges = append(slices.Clone(held.Ranges[:last]), admin.Range{From: held.Ranges[last].From, To: h.newAd()})
 			}
 		}
