@@ -20,7 +20,8 @@ func quotaFacts(name string, percent float64) *pool.Facts {
 	const quota = 1 << 30
 	f := &pool.Facts{ID: peer.ID(name), Usage: percent, Frozen: percent >= 95}
 	f.Node = admin.NodeStatus{
-		FreezePercent: 95, Usage: percent, QuotaBytes: quota, StoredBytes: int64(quota * percent / 200), NearFreeze: percent > 85,
+		FreezePercent: 95, Usage: percent, QuotaBytes: quota, QuotaUsage: percent,
+		StoredBytes: int64(quota * percent / 200), NearFreeze: percent > 85,
 	}
 	if f.Frozen {
 		f.Node.FrozenBy = admin.FrozenByQuota

@@ -53,7 +53,7 @@ func TestPageShowsProblemsAndRemedies(t *testing.T) {
 	}
 	r := ownertest.NewRequest(http.MethodGet, "http://127.0.0.1"+PoolPath, nil)
 	r.RemoteAddr = "10.0.0.9:54321"
-	r.Header.Set(checkin.Header, "3000 no-quorum")
+	r.Header.Set(checkin.Header, "3000 id=a no-quorum")
 	ot.insideHandler().ServeHTTP(httptest.NewRecorder(), r)
 	if got := problemLines(ot.Assigner, true); !strings.HasPrefix(got, "critical: admin.z has never responded") {
 		t.Errorf("lookups fail for want of an indexer, and the page says\n%s", got)
@@ -73,7 +73,7 @@ func TestPageShowsProblemsAndRemedies(t *testing.T) {
 	last := ot.cfg.Members[2]
 	ot.pool.SetMembers([]pool.Connected{{PoolMember: ot.cfg.Members[0], Client: ot.x}, {PoolMember: ot.cfg.Members[1], Client: ot.y}, {PoolMember: last, Client: newFake("Z")}}, now.Add(-time.Hour))
 	recordPoll(ot.pool, last.Admin, nil, pool.WithCause(admin.ErrUnavailable), now)
-	r.Header.Set(checkin.Header, "3000 backend-down denylist-stale assigner-silent frozen <script> lookups=12/0.9")
+	r.Header.Set(checkin.Header, "3000 id=a backend-down denylist-stale assigner-silent frozen <script> lookups=12/0.9")
 	ot.insideHandler().ServeHTTP(httptest.NewRecorder(), r)
 
 	all := problemLines(ot.Assigner, true)
@@ -109,7 +109,7 @@ func TestPageShowsProblemsAndRemedies(t *testing.T) {
 		}
 	}
 
-	r.Header.Set(checkin.Header, "3000")
+	r.Header.Set(checkin.Header, "3000 id=a")
 	ot.insideHandler().ServeHTTP(httptest.NewRecorder(), r)
 	if got := problemLines(ot.Assigner, true); strings.Contains(got, "frontend 10") {
 		t.Errorf("the frontend is well again, and the page says\n%s", got)

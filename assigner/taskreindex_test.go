@@ -179,7 +179,7 @@ func TestReindexStopsAtFirstFailure(t *testing.T) {
 		{"it refuses", func(r *restartable) { r.refuses = admin.ErrNotAllowed }, func(r *restartable) { r.refuses = nil }, "refused"},
 		{"it cannot be asked", func(r *restartable) { r.mode = hungSteps }, func(r *restartable) { r.mode = up }, "refused"},
 		{"it does not answer", func(r *restartable) { r.mode = isDown }, func(r *restartable) { r.mode = up }, "not responded for 1m"},
-		{"it is an older one", func(r *restartable) { r.reindexing.silent = true }, func(r *restartable) { r.reindexing.silent = false }, "too old"},
+		{"it reports no progress", func(r *restartable) { r.reindexing.silent = true }, func(r *restartable) { r.reindexing.silent = false }, "not a Signpost indexer"},
 		{"it goes down meanwhile", func(r *restartable) { r.during = func() { r.mode = isDown } },
 			func(r *restartable) { r.mode = up }, "not responded for 1m"},
 		{"more is lost", func(r *restartable) { r.lost, r.during = 0.1, func() { r.lost = 0.2 } }, func(*restartable) {}, "lost more postings"},

@@ -30,8 +30,8 @@ func TestFinderAppliesTheFallbackAndTheDenylist(t *testing.T) {
 
 	b, err := find.FindBatch(t.Context(), n.ix.Finder(), []multihash.Multihash{ours, theirs, denied})
 	succeed(t, err)
-	if len(b.Results) != 2 || len(b.Denied) != 1 || b.Results[1].ProviderResults[0].Source != other.find {
-		t.Errorf("got the batch %+v, want a local hit, a hit from %s and a denial", b, other.find)
+	if len(b.Results) != 2 || len(b.Denied) != 1 || b.Results[1].ProviderResults[0].Source != "fallback" {
+		t.Errorf("got the batch %+v, want a local hit, a hit from the fallback and a denial", b)
 	}
 	var last error
 	for _, last = range n.ix.Finder().Find(t.Context(), denied) {

@@ -18,6 +18,7 @@ import (
 	"github.com/multiformats/go-multihash"
 
 	"github.com/signpost-index/signpost/api/find"
+	"github.com/signpost-index/signpost/internal/cluster/protocol"
 	"github.com/signpost-index/signpost/internal/content/selection"
 )
 
@@ -84,13 +85,13 @@ const (
 // TestFrontendLearnsThePoolFromFileAndAssigner checks that the frontend uses the union of both member lists, without duplicates.
 func TestFrontendLearnsThePoolFromFileAndAssigner(t *testing.T) {
 	a, b := serveOne(t, idA), serveOne(t, idB)
-	asn := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	asn := httptest.NewServer(protocol.Handler(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path != "/signpost/v1/pool" {
 			http.NotFound(w, r)
 			return
 		}
 		fmt.Fprintf(w, `{"Members":[{"Find":%q},{"Find":%q}]}`, a, b)
-	}))
+	})))
 	t.Cleanup(asn.Close)
 	file := filepath.Join(t.TempDir(), "pool.txt")
 	if err := os.WriteFile(file, []byte("find="+a+" ingest=http://127.0.0.1:1 admin=http://127.0.0.1:2\n"), 0o600); err != nil {

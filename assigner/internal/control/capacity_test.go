@@ -11,7 +11,7 @@ import (
 
 func TestDrainCountsOnlyRoomThatIsLeftForIt(t *testing.T) {
 	member := func(id peer.ID, state pool.State, used int64) pool.Seen {
-		node := admin.NodeStatus{QuotaBytes: 100, FreezePercent: 100, StoredBytes: used}
+		node := admin.NodeStatus{QuotaBytes: 100, FreezePercent: 100, StoredBytes: used, QuotaUsage: float64(used)}
 		return pool.Seen{State: state, Facts: &pool.Facts{ID: id, Node: node}}
 	}
 	leaving, target := member("leaving", pool.StateActive, 60), member("target", pool.StateActive, 20)

@@ -63,19 +63,18 @@ func TestStatesOfFrontends(t *testing.T) {
 		second  int
 		want    string
 	}{
-		"silence means down":                   {[]report{a, b, {20, "b", "1 id=B"}}, 20, "a:1 down, b:1 up"},
-		"a dead one is forgotten":              {[]report{a}, 3601, ""},
-		"a restart at the same address":        {[]report{a, {20, "a", "1 id=C"}}, 20, "a:1 up"},
-		"a clean stop":                         {[]report{a, {1, "a", "1 id=A stopped"}}, 20, "a:1 stopped"},
-		"a stopped one is forgotten":           {[]report{a, {1, "a", "1 id=A stopped"}}, 70, ""},
-		"a report that the goodbye overtook":   {[]report{{1, "a", "1 id=A stopped"}, {1, "a", "1 id=A"}}, 20, "a:1 stopped"},
-		"one process at two addresses":         {[]report{a, {0, "b", "1 id=A"}}, 1, "b:1 up"},
-		"a new pod replaces a dead one":        {[]report{a, {3, "c", "1 id=C"}, {20, "c", "1 id=C"}}, 20, "c:1 up"},
-		"an old frontend replaces none":        {[]report{a, {1, "c", "1 id=C age=60"}, {20, "c", "1 id=C age=79"}}, 20, "a:1 down, c:1 up"},
-		"a new pod is heard late":              {[]report{a, {20, "c", "1 id=C age=15"}}, 20, "c:1 up"},
-		"a pod that dies too replaces none":    {[]report{a, {1, "c", "1 id=C"}}, 9, "a:1 down, c:1 up"},
-		"a new pod replaces only one":          {[]report{a, {0, "a", "2 id=B"}, {20, "c", "1 id=C"}}, 20, "a:1 down, c:1 up"},
-		"an older frontend reports less often": {[]report{{0, "a", "1"}}, 20, "a:1 up"},
+		"silence means down":                 {[]report{a, b, {20, "b", "1 id=B"}}, 20, "a:1 down, b:1 up"},
+		"a dead one is forgotten":            {[]report{a}, 3601, ""},
+		"a restart at the same address":      {[]report{a, {20, "a", "1 id=C"}}, 20, "a:1 up"},
+		"a clean stop":                       {[]report{a, {1, "a", "1 id=A stopped"}}, 20, "a:1 stopped"},
+		"a stopped one is forgotten":         {[]report{a, {1, "a", "1 id=A stopped"}}, 70, ""},
+		"a report that the goodbye overtook": {[]report{{1, "a", "1 id=A stopped"}, {1, "a", "1 id=A"}}, 20, "a:1 stopped"},
+		"one process at two addresses":       {[]report{a, {0, "b", "1 id=A"}}, 1, "b:1 up"},
+		"a new pod replaces a dead one":      {[]report{a, {3, "c", "1 id=C"}, {20, "c", "1 id=C"}}, 20, "c:1 up"},
+		"an old frontend replaces none":      {[]report{a, {1, "c", "1 id=C age=60"}, {20, "c", "1 id=C age=79"}}, 20, "a:1 down, c:1 up"},
+		"a new pod is heard late":            {[]report{a, {20, "c", "1 id=C age=15"}}, 20, "c:1 up"},
+		"a pod that dies too replaces none":  {[]report{a, {1, "c", "1 id=C"}}, 9, "a:1 down, c:1 up"},
+		"a new pod replaces only one":        {[]report{a, {0, "a", "2 id=B"}, {20, "c", "1 id=C"}}, 20, "a:1 down, c:1 up"},
 	} {
 		var rs Reports
 		start := time.Now()

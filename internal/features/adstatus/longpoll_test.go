@@ -10,7 +10,6 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"net/netip"
-	"path"
 	"strings"
 	"sync"
 	"testing"
@@ -321,38 +320,25 @@ func mustPeer(t *testing.T, text string) peer.ID {
 	return id
 }
 
-// TestLongPollAtOlderIndexers checks long polls against two kinds of older indexer. The first supports neither batch requests nor the
-// State field. The second has no status API at all, like storetheindex v0.12.
-func TestLongPollAtOlderIndexers(t *testing.T) {
+// TestLongPollAtStoretheindex checks a long poll in a pool of which one indexer has no status API, like storetheindex v0.12.
+func TestLongPollAtStoretheindex(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		start := time.Now()
-		singleOnly := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			ad := path.Base(r.URL.Path)
-			switch {
-			case r.Method != http.MethodGet:
-				w.WriteHeader(http.StatusMethodNotAllowed)
-			case time.Since(start) < time.Second:
-				fmt.Fprintf(w, `{"Ad":%q,"Indexed":false,"Verdict":"pending"}`, ad)
-			case ad == otherAd:
-				fmt.Fprintf(w, `{"Ad":%q,"Indexed":false,"Verdict":"rejected","Reason":"malformed"}`, ad)
-			default:
-				fmt.Fprintf(w, `{"Ad":%q,"Indexed":true,"Verdict":"applied"}`, ad)
+		hasAll := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			var request struct{ Ads []string }
+			_ = json.NewDecoder(r.Body).Decode(&request) // the response is then empty
+			var statuses []Ad
+			for _, ad := range request.Ads {
+				statuses = append(statuses, Ad{Ad: ad, Indexed: true, State: Indexed})
 			}
+			_ = json.NewEncoder(w).Encode(map[string][]Ad{"Statuses": statuses})
 		})
-		w := request(t.Context(), NewHandler(inMemoryPool(singleOnly), nil), "?wait=30s", anAd, otherAd)
-		var got struct{ Statuses []Ad }
-		err := json.Unmarshal(w.Body.Bytes(), &got)
-		if err != nil || !got.Statuses[0].Indexed || got.Statuses[1].SkipReason != "malformed" || time.Since(start) > 2*time.Second {
-			t.Errorf("got %s after %v, want one indexed and one skipped after 1 s", w.Body, time.Since(start))
-		}
-
 		refused := 0
 		noStatus := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			refused++
 			http.NotFound(w, r)
 		})
-		h := NewHandler(inMemoryPool(singleOnly, noStatus), nil)
-		w = request(t.Context(), h, "?wait=30s", numberedAd(1), numberedAd(2), numberedAd(3))
+		h := NewHandler(inMemoryPool(hasAll, noStatus), nil)
+		w := request(t.Context(), h, "?wait=30s", numberedAd(1), numberedAd(2), numberedAd(3))
 		if strings.Count(w.Body.String(), `"Indexed":true`) != 3 || w.Header().Get(find.HeaderPartial) != "1 indexer" {
 			t.Errorf("got %v %s, want three indexed, and indexer1 missing", w.Header(), w.Body)
 		}

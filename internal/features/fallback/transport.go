@@ -10,6 +10,7 @@ import (
 
 	"github.com/signpost-index/signpost/api/find"
 	"github.com/signpost-index/signpost/internal/base/text"
+	"github.com/signpost-index/signpost/internal/cluster/protocol"
 	"github.com/signpost-index/signpost/internal/network/httpheader"
 )
 
@@ -45,6 +46,7 @@ func (t *transport) RoundTrip(r *http.Request) (*http.Response, error) {
 	r = r.Clone(r.Context())
 	r.Header.Set(loopHeader, t.loopMark)
 	r.Header.Del(find.HeaderPosition) // positions are not needed, and the header would split the cache of a CDN
+	r.Header.Del(protocol.Header)     // an upstream is not a member of the pool
 	resp, err := t.next.RoundTrip(r)
 	if err != nil {
 		return nil, err
