@@ -30,18 +30,26 @@ func TestFollowerDoesNotDenyContentThatItHasNotFetched(t *testing.T) {
 	harness.UntilDone(t, followed.Ingest, slow)
 
 	reached := slow.Gate.Close(slow.Head.String())
-	follower := harness.StartServed(t, dir, "follower", "--allow-private", "--follow", followed.Find, "--follow-interval", "1s")
+	served := harness.StartServed(t, dir, "served", "--allow-private", "--follow", followed.Find, "--follow-interval", "1s")
 	slow.Await(reached)
-	for _, path := range []string{"/multihash/" + harness.Multihashes("content", 1)[0].B58String(), "/routing/v1/providers/" + slow.Head.String()} {
-		a, err := harness.Get(follower.HTTP+path, "")
-		if err != nil || a.Status != http.StatusServiceUnavailable || a.Header.Get("Cache-Control") != "no-store" {
-			t.Errorf("%s during the first sync: got status %d, headers %v and error %v, want an uncacheable 503", path, a.Status, a.Header, err)
+	standalone := harness.StartIndexer(t, dir, "standalone", "--follow", followed.Find, "--follow-interval", "1s")
+	followers := []string{served.HTTP, standalone.Find}
+	paths := []string{"/multihash/" + harness.Multihashes("content", 1)[0].B58String(), "/routing/v1/providers/" + slow.Head.String()}
+	for _, follower := range followers {
+		for _, path := range paths {
+			a, err := harness.Get(follower+path, "")
+			if err != nil || a.Status != http.StatusServiceUnavailable || a.Header.Get("Cache-Control") != "no-store" {
+				t.Errorf("%s during the first sync: got status %d, headers %v and error %v, want an uncacheable 503",
+					follower+path, a.Status, a.Header, err)
+			}
 		}
 	}
 
 	slow.Gate.LetGo()
-	awaitStatus(t, follower.HTTP, "content", http.StatusOK)
-	awaitStatus(t, follower.HTTP, "never published", http.StatusNotFound)
+	for _, follower := range followers {
+		awaitStatus(t, follower, "content", http.StatusOK)
+		awaitStatus(t, follower, "never published", http.StatusNotFound)
+	}
 }
 
 func TestFollowerAcceptsWhatAProviderHasSignedForAThirdParty(t *testing.T) {

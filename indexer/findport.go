@@ -79,7 +79,7 @@ func (ix *Indexer) openFallback() error {
 // withFallback adds the fallback index to local, if there is one.
 func (ix *Indexer) withFallback(local find.Finder) find.Finder {
 	if ix.fallback == nil {
-		return local
+		return ix.withoutFalseMisses(local)
 	}
 	return ix.fallback.Finder(local)
 }
