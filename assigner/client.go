@@ -231,7 +231,9 @@ func (c *Client) SetAllowed(ctx context.Context, publisher peer.ID, allowed bool
 //   - "allow" lifts the pool's block, and those of single indexers.
 //   - "delegate" lets only the given publishers publish for the provider, apart from itself. The other actions take no publishers.
 //   - "undelegate" restores the default rule for who may publish for the provider.
-func (c *Client) ChangeProvider(ctx context.Context, provider peer.ID, action string, publishers []peer.ID, w intents.Wish) (control.Done, error) {
+func (c *Client) ChangeProvider(
+	ctx context.Context, provider peer.ID, action string, publishers []peer.ID, w intents.Wish,
+) (control.Done, error) {
 	values := neturl.Values{"provider": {provider.String()}, "action": {action}}
 	setValue(values, "publishers", intents.PeerList(publishers))
 	return c.do(ctx, http.MethodPut, control.ProviderPath, w, values, nil)

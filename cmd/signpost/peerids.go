@@ -41,11 +41,13 @@ func expandID(arg string, knownPeers func() ([]peer.ID, error)) (string, error) 
 	}
 	switch len(found) {
 	case 0:
-		return "", explainedError{misused("%q: no known peer has this short ID; give the full ID, which tables show with --%s", arg, flagWide)}
+		err := misused("%q: no known peer has this short ID; give the full ID, which tables show with --%s", arg, flagWide)
+		return "", explainedError{err}
 	case 1:
 		return found[0], nil
 	}
-	return "", explainedError{misused("%q: %d peers have this short ID; give the full ID: %s", arg, len(found), strings.Join(found, " or "))}
+	choices := strings.Join(found, " or ")
+	return "", explainedError{misused("%q: %d peers have this short ID; give the full ID: %s", arg, len(found), choices)}
 }
 
 // abbreviation matches a peer ID or a CID as text.Short prints it.

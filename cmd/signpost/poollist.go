@@ -361,8 +361,9 @@ func eventLines(s screen.Layout, events []assigner.Event) string {
 		for _, id := range []peer.ID{e.Publisher, e.Indexer, e.From} {
 			whole.Called[id] = id.String()
 		}
-		all = append(all,
-			poolpage.Event{Time: e.Time, Kind: e.Kind, Publisher: e.Publisher, Indexer: e.Indexer, From: e.From, Text: e.Text, Error: e.Error})
+		all = append(all, poolpage.Event{
+			Time: e.Time, Kind: e.Kind, Publisher: e.Publisher, Indexer: e.Indexer, From: e.From, Text: e.Text, Error: e.Error,
+		})
 	}
 	lines := whole.Tell(all, len(all))
 	if s.Width == 0 { // scripts need one line per event

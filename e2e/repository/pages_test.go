@@ -230,7 +230,7 @@ func checkCommand(t *testing.T, commands map[string]string, page, command string
 
 // examples lists the Go files from which the docs quote code.
 var examples = []string{
-	"../api/find/example_test.go", "../api/frontend/example_test.go",
+	"../api/find/example_test.go", "../api/frontend/example_test.go", "../internal/features/routing/example_test.go",
 	"../indexer/example_test.go", "../ingest/publish/example_test.go", "../ingest/ipnisync/ipnihttp/example_test.go",
 }
 

@@ -96,9 +96,11 @@ func publisherActions(id peer.ID, requests intents.Requests, alone bool) (as []p
 			Ask: "Unpin this publisher? It can then be assigned to any indexer."})
 	}
 	if !alone {
-		as = append(as, poolpage.Action{Label: "Set replicas", Do: actionRequest(http.MethodPut, control.ReplicationPath, "publisher", name),
+		as = append(as, poolpage.Action{
+			Label: "Set replicas", Do: actionRequest(http.MethodPut, control.ReplicationPath, "publisher", name),
 			Field: "copies", FieldLabel: "Number of replicas; 0 uses the pool's default",
-			Ask: "How many replicas should this publisher have?"})
+			Ask: "How many replicas should this publisher have?",
+		})
 	}
 	if requests.Policy.Allows(id) {
 		return append(as, poolpage.Action{Label: "Deny", Do: actionRequest(http.MethodPut, control.PolicyPath, "deny", name),
@@ -124,8 +126,10 @@ func (mon *Monitor) poolActions(noRebalance, alone bool) []poolpage.Action {
 		return as[:1]
 	}
 	if noRebalance {
-		return append(as, poolpage.Action{Label: "Enable rebalancing", Do: actionRequest(http.MethodPut, control.RebalancePath, "on", "true"),
-			Ask: "Move publishers between indexers to balance load?"})
+		return append(as, poolpage.Action{
+			Label: "Enable rebalancing", Do: actionRequest(http.MethodPut, control.RebalancePath, "on", "true"),
+			Ask: "Move publishers between indexers to balance load?",
+		})
 	}
 	return append(as, poolpage.Action{Label: "Disable rebalancing", Do: actionRequest(http.MethodPut, control.RebalancePath, "on", "false"),
 		Ask: "Stop moving publishers to balance load?"})

@@ -88,7 +88,9 @@ func (mon *Monitor) Collect(ch chan<- prometheus.Metric) {
 
 // isExcused reports whether the pool has a problem with the given code that needs no action.
 func isExcused(p *poolpage.Pool, code health.Code) bool {
-	return slices.ContainsFunc(p.Problems, func(q poolpage.Problem) bool { return q.Code == string(code) && q.Severity == string(health.Info) })
+	return slices.ContainsFunc(p.Problems, func(q poolpage.Problem) bool {
+		return q.Code == string(code) && q.Severity == string(health.Info)
+	})
 }
 
 func oneIf(condition bool) float64 {

@@ -199,7 +199,9 @@ func (mon *Monitor) events(about string, operate bool) (shown []poolpage.Event) 
 }
 
 func eventOf(e events.Event) poolpage.Event {
-	return poolpage.Event{Time: e.Time, Kind: e.Kind, Publisher: e.Publisher, Indexer: e.Indexer, From: e.From, Text: e.Text, Error: e.Error}
+	return poolpage.Event{
+		Time: e.Time, Kind: e.Kind, Publisher: e.Publisher, Indexer: e.Indexer, From: e.From, Text: e.Text, Error: e.Error,
+	}
 }
 
 // publisher returns the details of a publisher, or nil if it is unknown.

@@ -82,7 +82,8 @@ func (mon *Monitor) conditions(now time.Time, known []pool.Seen, operator bool) 
 	backlogs := mon.progress.observe(known)
 	for _, k := range known {
 		if k.State == pool.StateRefusing && mon.Setup.Joined() { // the poll's error is about the tokens in a pool file
-			k.Denial.Cause, k.Denial.Remedy = "it does not know the assigner's machine as a member", "check that it reaches the other machines"
+			k.Denial.Cause = "it does not know the assigner's machine as a member"
+			k.Denial.Remedy = "check that it reaches the other machines"
 			k.Error = k.Denial.Cause + ": " + k.Denial.Remedy
 		}
 		if !operator {

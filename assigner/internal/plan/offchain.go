@@ -134,7 +134,8 @@ func (t *tally) fillOffChain(s *shortage, steps []Step) []Step {
 		why = ReasonLeft
 	}
 	request := &roleops.Fill{
-		Publisher: p, Top: h.Top, Stops: h.Stops[:min(len(h.Stops), roleops.MaxStops)], KeepsRoom: t.mustKeepRoom(target, p), OffChain: true,
+		Publisher: p, Top: h.Top, Stops: h.Stops[:min(len(h.Stops), roleops.MaxStops)],
+		KeepsRoom: t.mustKeepRoom(target, p), OffChain: true,
 	}
 	t.noteFilling(p, target)
 	return append(steps, Step{Kind: Backfill, Publisher: p, Indexer: target.ID, Why: why, fill: request})

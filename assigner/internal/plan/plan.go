@@ -317,8 +317,8 @@ type Step struct {
 //     Close step. In a tie, the owner with the lowest ID remains. Owners that share a zone are closed first, but only
 //     once those in other zones have caught up.
 //  5. If the indexers that are neither lost nor draining have too few complete replicas, an indexer with room copies or fetches a missing
-//     range (fill.go). If storetheindex has a part of the chain, an owner that lacks the start of the chain backfills all older ads instead.
-//     Content that the publisher no longer serves is also copied if it has too few replicas (offchain.go).
+//     range (fill.go). If storetheindex has a part of the chain, an owner that lacks the start of the chain backfills all older ads
+//     instead. Content that the publisher no longer serves is also copied if it has too few replicas (offchain.go).
 //  6. A Release step is planned in only three cases: for a draining indexer, once the other indexers have enough complete
 //     replicas in different zones; for a publisher that never had an advertisement; and for one that has expired (expiry.go).
 //  7. Load moves from the most loaded to the least loaded indexers, in few moves, until each is near its share (see balance). Moves that

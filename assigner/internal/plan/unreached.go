@@ -163,7 +163,8 @@ func (t *tally) fillUnreached(s *shortage, steps []Step) []Step {
 	target.promised += u.source.bytes()
 	s.stepped = true
 	request := &roleops.Fill{
-		Publisher: p, Top: u.Top, Stops: u.Stops[:min(len(u.Stops), roleops.MaxStops)], Height: height, KeepsRoom: t.mustKeepRoom(target, p),
+		Publisher: p, Top: u.Top, Stops: u.Stops[:min(len(u.Stops), roleops.MaxStops)], Height: height,
+		KeepsRoom: t.mustKeepRoom(target, p),
 	}
 	return append(steps, Step{Kind: Backfill, Publisher: p, Indexer: target.ID, Why: ReasonHole, fill: request})
 }
