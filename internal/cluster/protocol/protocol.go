@@ -39,9 +39,10 @@ const (
 
 var (
 	// memberRoutes lists the path prefixes that only members use.
-	memberRoutes = []string{membershipPath, routePrefix + "copy", routePrefix + "recent/", routePrefix + "keys/"}
-	// sharedRoutes lists the path prefixes that members and scripts use. The last one includes poolmap, poolpolicy and poolstate.
-	sharedRoutes = []string{routePrefix + "roles", routePrefix + "coverage", routePrefix + "pool"}
+	memberRoutes = []string{routePrefix + "copy", routePrefix + "recent/", routePrefix + "keys/"}
+	// sharedRoutes lists the path prefixes for which only UserAgent identifies a member, because scripts request them too. The last one
+	// includes poolmap, poolpolicy and poolstate.
+	sharedRoutes = []string{membershipPath, routePrefix + "roles", routePrefix + "coverage", routePrefix + "pool"}
 )
 
 // ErrMismatch means that two members have different protocol numbers.
