@@ -12,6 +12,7 @@ import (
 	"github.com/signpost-index/signpost/internal/cluster/discovery"
 	"github.com/signpost-index/signpost/internal/cluster/poolpolicy"
 	"github.com/signpost-index/signpost/internal/cluster/process"
+	"github.com/signpost-index/signpost/internal/cluster/protocol"
 	"github.com/signpost-index/signpost/internal/features/adstatus"
 	"github.com/signpost-index/signpost/internal/features/fallback"
 	"github.com/signpost-index/signpost/internal/features/filter"
@@ -28,8 +29,8 @@ import (
 func (ix *Indexer) findHandler(ctx context.Context) http.Handler {
 	h := ix.lookupHandler()
 	if token := ix.keysToken(); token != "" {
-		h = api.Below(filter.Prefix,
-			filter.NewHandler(localKeys{ix.store, ix.restored}, filter.HandlerConfig{Token: token, Logger: ix.log}), h)
+		keys := filter.NewHandler(localKeys{ix.store, ix.restored}, filter.HandlerConfig{Token: token, Logger: ix.log})
+		h = api.Below(filter.Prefix, protocol.Require(keys), h)
 	}
 	if ix.cfg.AssignedOnly {
 		return ix.clients.Handler(ix.memberHandler(ctx, h))
@@ -109,8 +110,8 @@ func (ix *Indexer) shortfall() judge.Shortfall {
 func (ix *Indexer) memberHandler(ctx context.Context, next http.Handler) http.Handler {
 	h := api.Below(poolpolicy.Path, poolpolicy.Handler(ix.policy.Pool), ix.poolPolicy.Gate(next))
 	if len(ix.cfg.IndexSecret) > 0 { // without a secret, any client could compute the token
-		h = api.Below(copies.Path, ix.copier.Handler(ctx.Done()), h)
-		h = api.Below(peersync.Prefix, ix.repairer.Handler(ctx.Done()), h)
+		h = api.Below(copies.Path, protocol.Require(ix.copier.Handler(ctx.Done())), h)
+		h = api.Below(peersync.Prefix, protocol.Require(ix.repairer.Handler(ctx.Done())), h)
 	}
 	h = api.Below(discovery.Path, ix.directoryHandler(), h)
 	h = api.Below(admin.CoveragePath, admin.NewCoverageHandler(ix.Roles(), admin.HandlerConfig{Logger: ix.log}), h)

@@ -3,7 +3,7 @@
 // A member that lacks a field of a report would appear to state its zero value, and the assigner could delete content on that evidence.
 // Both sides therefore check [Header]:
 //
-//  1. A server refuses a request for one of the members' routes if it has another number; see [Handler].
+//  1. A server refuses a request for one of the members' routes if it has another number; see [Handler] and [Require].
 //  2. A member turns a response with another number into an error, as if the server were down; see [Check]. Lookups that depend on that
 //     server are then partial, or fail with 503.
 //
@@ -37,13 +37,8 @@ const (
 	membershipPath = "/signpost/members"
 )
 
-var (
-	// memberRoutes lists the path prefixes that only members use.
-	memberRoutes = []string{routePrefix + "copy", routePrefix + "recent/", routePrefix + "keys/"}
-	// sharedRoutes lists the path prefixes for which only UserAgent identifies a member, because scripts request them too. The last one
-	// includes poolmap, poolpolicy and poolstate.
-	sharedRoutes = []string{membershipPath, routePrefix + "roles", routePrefix + "coverage", routePrefix + "pool"}
-)
+// sharedRoutes lists the path prefixes that members and scripts use. The last one includes poolmap, poolpolicy and poolstate.
+var sharedRoutes = []string{membershipPath, routePrefix + "roles", routePrefix + "coverage", routePrefix + "pool"}
 
 // ErrMismatch means that two members have different protocol numbers.
 var ErrMismatch = errors.New("the releases cannot run in one pool")
@@ -64,14 +59,23 @@ func describe(number string) string {
 // Handler responds with 503 to members that have another number, and passes all other requests to next. Lookups, announces and
 // storetheindex's admin API are never refused.
 func Handler(next http.Handler) http.Handler {
-	own := []string{Number}
+	own, required := []string{Number}, Require(next)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		var theirs string
-		if values := r.Header[Header]; len(values) > 0 {
-			theirs = values[0]
+		if len(r.Header[Header]) > 0 {
 			w.Header()[Header] = own
 		}
-		if theirs != Number && isFromMember(r) {
+		if isFromMember(r) {
+			required.ServeHTTP(w, r)
+			return
+		}
+		next.ServeHTTP(w, r)
+	})
+}
+
+// Require wraps the handler of a route that only members use. It responds with 503 to every request that lacks Number.
+func Require(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if theirs := r.Header.Get(Header); theirs != Number {
 			http.Error(w, mismatch(theirs, Number).Error(), http.StatusServiceUnavailable)
 			return
 		}
@@ -79,14 +83,14 @@ func Handler(next http.Handler) http.Handler {
 	})
 }
 
-// isFromMember reports whether a request depends on the protocol between members.
+// isFromMember reports whether a member has sent a request for one of the sharedRoutes.
 func isFromMember(r *http.Request) bool {
 	if !strings.HasPrefix(r.URL.Path, "/signpost/") {
 		return false
 	}
 	// On a pool port, a route follows the path of a service.
 	matches := func(route string) bool { return strings.Contains(r.URL.Path, route) }
-	return slices.ContainsFunc(memberRoutes, matches) || slices.ContainsFunc(sharedRoutes, matches) && r.UserAgent() == UserAgent
+	return r.UserAgent() == UserAgent && slices.ContainsFunc(sharedRoutes, matches)
 }
 
 // Check returns an error that matches ErrMismatch if resp is from a Signpost server with another number. The request for the given path

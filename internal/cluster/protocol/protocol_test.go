@@ -75,7 +75,10 @@ func TestServersRefuseMembersOfOtherReleases(t *testing.T) {
 			req.Header.Set(protocol.Header, test.number)
 		}
 		w := httptest.NewRecorder()
-		protocol.Handler(respond(200, nil)).ServeHTTP(w, req)
+		routes := http.NewServeMux()
+		routes.Handle("/", respond(200, nil))
+		routes.Handle("/signpost/v1/copy", protocol.Require(respond(200, nil)))
+		protocol.Handler(routes).ServeHTTP(w, req)
 		body, _ := io.ReadAll(w.Body)
 		refused := w.Code == http.StatusServiceUnavailable && strings.Contains(string(body), remedy)
 		if refused != test.refused || !refused && w.Code != http.StatusOK {
