@@ -55,15 +55,6 @@ type (
 	EventPage  = control.EventPage
 )
 
-// Values of Event.Kind. Events about steps can have other values:
-//
-//   - An event about a planned step has the name of the step's kind, such as "assign".
-//   - An event about a step of a task has the task's kind.
-const (
-	EventUpgrade = string(control.TaskUpgrade)
-	EventReindex = string(control.TaskReindex)
-)
-
 // Long-running tasks.
 type (
 	Task            = control.Task

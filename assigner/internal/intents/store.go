@@ -197,9 +197,6 @@ func (s *Store) Merge(entries poolstate.Set) error {
 	return s.commit(merged, nil)
 }
 
-// Values returns the replicated values whose keys have the given prefix.
-func (s *Store) Values(prefix string) map[string]string { return s.now.Load().entries.Values(prefix) }
-
 // Value returns the replicated value of a key, or "".
 func (s *Store) Value(key string) string { return s.now.Load().entries[key].Value }
 

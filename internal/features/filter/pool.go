@@ -71,9 +71,6 @@ func NewPool(cfg Config) *Pool {
 	return p
 }
 
-// MemoryBytes returns the memory budget for all sets.
-func (p *Pool) MemoryBytes() int64 { return p.cfg.MemoryBytes }
-
 // Key returns the fingerprint of a multihash, for use with Look and with any Filter of the pool.
 func (p *Pool) Key(mh multihash.Multihash) uint64 { return p.secret.Key(mh) }
 

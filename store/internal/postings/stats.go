@@ -31,9 +31,6 @@ type Stats struct {
 	LostShare float64
 }
 
-// Garbage returns the estimated number of entries that Reclaim would drop.
-func (s Stats) Garbage() uint64 { return s.Entries - min(s.Entries, s.Living) }
-
 // Stats returns statistics about the index. For its estimates, it reads up to maxSamples random parts of the hash
 // space. It stops early once the standard error is below 0.5%. Corrupt parts are left out of the sample. If maxSamples
 // is 0, nothing is read, and Stats.Living, Stats.Hashes and Stats.Error are 0.
