@@ -264,9 +264,7 @@ func remedyTooFewIndexers(t *testing.T, d *deployment, ix *deployedIndexer) {
 	} else {
 		added := d.startSeparateIndexer(t, "added")
 		fill := strings.NewReplacer("find=URL ingest=URL admin=URL", harness.PoolLine(added), "=FILE", "="+d.indexerToken)
-		if r := paste(t, fill.Replace(line)); r.Code != 0 {
-			t.Fatalf("%s: exit code %d\n%s", fill.Replace(line), r.Code, r.Stderr)
-		}
+		followAdvice(t, fill.Replace(line), "pool add")
 	}
 	d.awaitCleared(t, health.UnderReplicated)
 	followAdvice(t, d.run(t, "health").Stdout, "unfreeze")

@@ -26,6 +26,8 @@ var command = sync.OnceValue(func() *regexp.Regexp {
 			switch {
 			case word == "REQUEST": // its ID may have only letters
 				words[i] = plain
+			case strings.Contains(word, "="): // a field of a pool line, such as token-file=FILE
+				words[i] = word[:strings.Index(word, "=")+1] + argument
 			case word != strings.ToLower(word):
 				words[i] = argument
 			}
