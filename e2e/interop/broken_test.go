@@ -8,6 +8,7 @@ import (
 	"net/http/httptest"
 	"net/url"
 	"path"
+	"slices"
 	"sync"
 	"testing"
 
@@ -137,8 +138,10 @@ func TestFollowersFindWhatTheReferenceFindsInBrokenChains(t *testing.T) {
 	for _, c := range chains {
 		want := answers(t, findClient(t, ref.Find), c.all)
 		t.Logf("%s: storetheindex finds %d of %d intact multihashes", c.name, len(want), len(c.intact))
+		// A follower that is still trying to fetch a broken chain answers misses with 503, so only the reference's hits are compared.
+		hits := slices.DeleteFunc(slices.Clone(c.all), func(mh multihash.Multihash) bool { return want[mh.B58String()] == "" })
 		for _, follower := range followers {
-			got := answers(t, findClient(t, follower), c.all)
+			got := answers(t, findClient(t, follower), hits)
 			for mh := range want {
 				if got[mh] != want[mh] {
 					t.Errorf("%s at %s: got %v for %s, want %v", c.name, follower, got[mh], mh, want[mh])

@@ -70,10 +70,14 @@ func TestFallBackToTheReference(t *testing.T) {
 					"/routing/v1/providers/" + rawCID(absent).String():  `"Providers":[]`,
 					"/routing/v1/peers/" + c.id.String():                retrievalAddr,
 					"/routing/v1/peers/" + stranger.String():            `"Peers":[]`,
-					"/?q=" + rawCID(keys[1]).String():                   other,
+					"/?q=" + rawCID(keys[1]).String():                   c.id.String(),
 				} {
-					if status, body := ask(t, http.MethodGet, base+path, nil); status != http.StatusOK || !strings.Contains(string(body), text) {
+					status, body := ask(t, http.MethodGet, base+path, nil)
+					if status != http.StatusOK || !strings.Contains(string(body), text) {
 						t.Errorf("%s: %s returned %d %s, want %s", daemon, path, status, body, text)
+					}
+					if strings.Contains(string(body), other) {
+						t.Errorf("%s: %s reveals the URL of the fallback", daemon, path)
 					}
 				}
 			}
