@@ -81,6 +81,12 @@ func listCommands(t *testing.T) (commands []string) {
 	for _, section := range strings.Split(string(page), "\n## signpost ")[1:] {
 		command, help, _ := strings.Cut(section, "\n")
 		commands, hasOptions[command] = append(commands, command), strings.Contains(help, "OPTIONS:")
+		// A subcommand without options of its own has no section.
+		_, list, _ := strings.Cut(help, "COMMANDS:\n")
+		list, _, _ = strings.Cut(list, "\n\n")
+		for _, m := range regexp.MustCompile(`(?m)^   ([a-z-]+)  `).FindAllStringSubmatch(list, -1) {
+			commands = append(commands, command+" "+m[1])
+		}
 	}
 	all := slices.Clone(commands)
 	return slices.DeleteFunc(commands, func(command string) bool {

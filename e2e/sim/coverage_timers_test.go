@@ -57,6 +57,7 @@ var timerCoverage = map[string]coverage{
 	"internal/cluster/discovery.downRetention":         needsPoolDay,
 	"assigner/internal/control.ProposalAge":            needsTwoPeople,
 
+	"cmd/signpost/internal/publisher.lostAfter":        notSimulated,
 	"cmd/signpost/internal/publisher.unconfirmedLimit": notSimulated,
 	"indexer/internal/intake.registerExpiry":           notSimulated,
 	"indexer/internal/intake.registerWindow":           notSimulated,
@@ -91,9 +92,9 @@ var timerCoverage = map[string]coverage{
 	"ingest.hourlyLimiter":              isUnit,
 	"internal/content/recent.Open":      isUnit,
 
-	"api/find.stuck":                  isUnarmed,
-	"internal/network/fastpath.timer": isUnarmed,
-	"store/postings.newPacer":         isUnarmed,
+	"api/find.stuck":                   isUnarmed,
+	"internal/network/fastpath.timer":  isUnarmed,
+	"store/internal/postings.newPacer": isUnarmed,
 
 	"internal/features/adstatus.addIndexTimes":    isDisplay,
 	"internal/features/adstatus.drawIndexTimes":   isDisplay,

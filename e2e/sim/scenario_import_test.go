@@ -147,14 +147,16 @@ func TestRelayedContentJoinsThePool(t *testing.T) {
 		relay.configureIndexer = func(c *indexer.Config) {
 			standalone(c)
 			c.Relay = c.Ingest.(*simnet.Listener).Listen(relayPort)
+			c.RelayToken = func() string { return "password" } // a simulated connection has no local user
 		}
 		relay.start()
+		base := strings.Replace(relay.url(relayPort), "://", "://relay:password@", 1)
 		p.addOffChain(1)
 		p.add(1)
 		withdrawn := p.add(1)
 		encode := base64.StdEncoding.EncodeToString
 		for _, r := range w.records {
-			target := fmt.Sprintf("%s/ipni/v0/relay/ingest/%s/%s", relay.url(relayPort), p.id, url.PathEscape(encode([]byte(r.name))))
+			target := fmt.Sprintf("%s/ipni/v0/relay/ingest/%s/%s", base, p.id, url.PathEscape(encode([]byte(r.name))))
 			body := fmt.Sprintf(`{"entries":[%q],"metadata":%q}`, encode(r.multihashes[0]), encode(r.metadata))
 			resp, err := w.request(http.MethodPut, target, body)
 			w.must(expect(resp.status/100 == 2, "PUT %s: got %d %s, %v", target, resp.status, resp.body, err))
@@ -196,7 +198,8 @@ func TestUnassignedContentKeepsAnIndexerInThePool(t *testing.T) {
 		old.drain()
 		w.within(noticeWithin, "health says why the drain does not end", func() error {
 			report, err := health.Ask(w.ctx, w.client, w.machine("a1").url(adminPort), "")
-			return expect(strings.Contains(fmt.Sprint(report.Conditions), "remove-provider"), "got %+v, %v", report, err)
+			hasRemedy := func(c health.Condition) bool { return strings.Contains(c.Remedy, "remove-provider") }
+			return expect(slices.ContainsFunc(report.Conditions, hasRemedy), "got %+v, %v", report, err)
 		})
 		w.throughout(10*time.Second, func() error { return errors.Join(old.isIn(assigner.StateDraining), w.frontendsFind(r)) })
 

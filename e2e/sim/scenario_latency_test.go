@@ -83,7 +83,7 @@ func TestFaultyIndexerDoesNotDelayLookups(t *testing.T) {
 				p99 := latencies[len(latencies)*99/100-1]
 				w.must(expect(p99 <= 300*time.Millisecond, "the 99th percentile of misses is %v, want at most 300ms", p99))
 				batch := w.lookUpAll(f)
-				w.must(expect(strings.Contains(fmt.Sprint(batch.err), base), "a batch: got %v, want it to name %s", batch.err, base))
+				w.must(expect(strings.Contains(fmt.Sprint(batch.err), "[1 indexer]"), "a batch: got %v, want 1 missing indexer", batch.err))
 				for n, want := range []outcome{inconclusive, found, found, found} {
 					got := batch.outcomes[w.records[n]]
 					w.must(expect(got == want, "%s in a batch: got %s, want %s", w.records[n].name, got, want))

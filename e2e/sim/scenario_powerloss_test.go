@@ -125,11 +125,11 @@ func TestNewFrontendDoesNotReturnRemovedContent(t *testing.T) {
 	})
 }
 
-// Zone z1 indexes an advertisement while z2 hangs, and fails before z2 resumes. The frontend in z2 then cannot know the content (see
-// allDown). It must stop denying the content within one poll after z1 has returned.
+// Zone z1 indexes an advertisement while z2 hangs, and fails with the publisher before z2 resumes. The frontend in z2 then cannot know
+// the content (see allDown). It must stop denying the content within one poll after z1 has returned.
 func TestSuccessiveOutagesEndWithTheNextPoll(t *testing.T) {
 	run(t, "indexers=4 replicas=3 assigners=1 frontends=2 zones=2 pool-file unobserved", func(w *world) {
-		w.do("publish p1 4; wait 20s; hang z2; wait 20s; publish p1 1; wait 70s; crash z1; wait 20s; resume z2")
+		w.do("publish p1 4; wait 20s; hang z2; wait 20s; publish p1 1; wait 70s; die p1; crash z1; wait 20s; resume z2")
 		records := w.allRecords()
 		isNotDenied := func() error { return w.noFrontendDenies(records[len(records)-1]) }
 		w.within(time.Minute, "the limit is reached", func() error { return expect(isNotDenied() != nil, "no frontend denies the content") })
