@@ -99,7 +99,7 @@ func (t *tally) compareForDrain(c placement) holdings.Result {
 // compareForDeletion determines whether c's indexer may delete its content. The other indexers must have the desired number of replicas
 // of that content, and must still have acrossZones replicas after the loss of any one zone.
 //
-// If the comparison fails because the others lag behind c's latest report, it is repeated with c's earlier report; see SetEarlier.
+// If the comparison fails because the others lag behind c's latest report, it is repeated with c's earlier report; see Held.Earlier.
 func (t *tally) compareForDeletion(c placement, others []holdings.Replica, acrossZones int) holdings.Result {
 	result := t.compareAllContent(c, others, acrossZones)
 	if result.Cause != holdings.Behind || c.reported.Earlier == nil {

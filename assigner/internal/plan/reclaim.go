@@ -12,7 +12,7 @@ import (
 )
 
 // This file removes empty ranges: those whose content has all been removed. Every handoff adds a range, so a chain would otherwise
-// collect ever more of them. The goal is a number of ranges proportional to the number of ranges that have content; see package roleops.
+// collect ever more of them. The goal is a number of ranges proportional to the number of ranges that have content; see roleops.Reclaim.
 //
 // There are two kinds of changes: an indexer drops an empty range, or extends an empty range over older empty ones, which can then be
 // dropped. The planner tries each change on a copy of the placements, and requests the change only if the publisher would keep its

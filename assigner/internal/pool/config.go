@@ -35,7 +35,7 @@ type Config struct {
 	Shared func() bool
 	// Absent returns the number of DNS names that may still resolve to additional members.
 	Absent func(now time.Time) int
-	// Own returns the set of publishers that announce directly; see package roleops. It is nil unless the pool follows an index.
+	// Own returns the set of publishers that announce directly; see roleops.OwnSharePath. It is nil unless the pool follows an index.
 	Own func() PublisherSet
 	// Active reports whether this assigner is active, and returns a channel that is closed when that changes.
 	Active func() (active bool, changed <-chan struct{})

@@ -13,7 +13,7 @@ import (
 	"github.com/signpost-index/signpost/internal/network/httpath"
 )
 
-// This file has the assigner's side of package roleops: it tells members to forget publishers, and learns from them which have returned.
+// This file has the assigner's side of roleops.Forget: it tells members to forget publishers, and learns from them which have returned.
 
 // maxReturned limits the returned publishers that are accepted from one poll.
 const maxReturned = 1024

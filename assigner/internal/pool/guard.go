@@ -48,7 +48,7 @@ func (g *Guard) Delete(
 	return g.delete(ctx, indexer, publishers, check, timeout, requestRelease)
 }
 
-// Forget is like Delete, for publishers that have expired; see package roleops.
+// Forget is like Delete, for publishers that have expired; see roleops.Forget.
 func (g *Guard) Forget(
 	ctx context.Context, indexer peer.ID, publishers []peer.ID, check DeletionCheck, timeout time.Duration,
 ) ([]error, error) {

@@ -15,7 +15,7 @@ import (
 	"github.com/signpost-index/signpost/internal/cluster/fetch"
 )
 
-// This file makes full indexers store the pool's own content; see package roleops.
+// This file makes full indexers store the pool's own content; see roleops.OwnSharePath.
 
 // ownShareInterval is the pause between two checks whether own publishers lack owners.
 const ownShareInterval = time.Second
@@ -56,7 +56,7 @@ func (p *Planner) ownPublishersOf(v plan.View) map[peer.ID]bool {
 	return own
 }
 
-// useOwnShares sends the requests of package roleops when they are needed, until ctx is canceled.
+// useOwnShares sends requests to roleops.OwnSharePath when they are needed, until ctx is canceled.
 func (p *Planner) useOwnShares(ctx context.Context) {
 	var failures wait.Streak
 	for p.cfg.Own != nil && wait.For(ctx, ownShareInterval) {

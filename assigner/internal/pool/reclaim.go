@@ -23,7 +23,7 @@ const (
 	reclaimPauseFactor = 100
 )
 
-// reclaimRanges combines empty ranges until ctx is canceled; see package roleops.
+// reclaimRanges combines empty ranges until ctx is canceled; see roleops.Reclaim.
 func (p *Planner) reclaimRanges(ctx context.Context) {
 	for pause := reclaimInterval; wait.For(ctx, pause); {
 		started := time.Now()

@@ -111,7 +111,7 @@ func (ex *Executor) announceReleases(ctx context.Context, ix Client, member peer
 	_ = nameReleases(ctx, ix, publishers) // without the notice, the member only waits for longer
 }
 
-// nameReleases sends the request of package roleops, in as many batches as necessary.
+// nameReleases sends the publishers to roleops.ReleasingPath, in as many batches as necessary.
 func nameReleases(ctx context.Context, ix Client, publishers []peer.ID) error {
 	announcer, ok := ix.(admin.RangeKeeper)
 	if !ok {

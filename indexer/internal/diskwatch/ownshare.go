@@ -8,7 +8,7 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 )
 
-// This file keeps a share of each volume for the own content of a pool that follows another index; see package roleops.
+// This file keeps a share of each volume for the own content of a pool that follows another index; see roleops.OwnSharePath.
 //
 // While the share is kept, it lowers the limit of each volume, and the indexer freezes and resumes as usual. While it is in use, the
 // configured limits apply. That state is not stored: after a restart, a full indexer freezes again, and the assigner repeats its request.

@@ -6,7 +6,7 @@
 // that responds is active again immediately.
 //
 // A removal deletes the publisher's content together with its progress and role (remove.go), so a publisher that returns is new. A
-// standalone indexer decides on a removal itself. A member of a pool only votes for it; see package roleops. The addresses of a removed
+// standalone indexer decides on a removal itself. A member of a pool only votes for it; see roleops.Forget. The addresses of a removed
 // publisher are polled for another month (returns.go), and its last rows are then deleted (purge.go).
 //
 // A [Tracker] keeps the state in memory and saves it as the store's publisher states. The schedule is a pure function, nextPoll.

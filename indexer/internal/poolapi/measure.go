@@ -17,7 +17,7 @@ import (
 // measureTime limits the scan for one request, so that the response arrives well within the timeouts of the admin API.
 const measureTime = 5 * time.Second
 
-// Measure counts the entries in parts of chains; see package roleops.
+// Measure counts the entries in parts of chains; see roleops.Measure.
 func (k *Keeper) Measure(ctx context.Context, request roleops.Measure) (roleops.Measurement, error) {
 	if len(request.Parts) > roleops.MaxParts {
 		return roleops.Measurement{}, fmt.Errorf("%w: %d parts, want at most %d", admin.ErrBadRequest, len(request.Parts), roleops.MaxParts)

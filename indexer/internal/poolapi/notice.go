@@ -131,7 +131,7 @@ func (n *releaseNotice) update(releases int) time.Time {
 	return n.since
 }
 
-// AnnounceRelease tells frontends that the indexer is about to release the publishers; see package roleops.
+// AnnounceRelease tells frontends that the indexer is about to release the publishers; see roleops.ReleasingPath.
 func (k *Keeper) AnnounceRelease(_ context.Context, publishers []peer.ID) ([]admin.Outcome, error) {
 	if err := k.batchMode(len(publishers)); err != nil {
 		return nil, err

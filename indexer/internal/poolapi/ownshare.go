@@ -10,7 +10,7 @@ import (
 	"github.com/signpost-index/signpost/store"
 )
 
-// UseOwnShare closes the ranges of all publishers but the given ones, and unfreezes a full indexer; see package roleops.
+// UseOwnShare closes the ranges of all publishers but the given ones, and unfreezes a full indexer; see roleops.OwnSharePath.
 func (k *Keeper) UseOwnShare(ctx context.Context, own []peer.ID) ([]admin.Outcome, error) {
 	if err := k.batchMode(len(own)); err != nil {
 		return nil, err

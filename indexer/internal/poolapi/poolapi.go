@@ -142,7 +142,7 @@ func (k *Keeper) Backfill(_ context.Context, publishers []peer.ID) ([]admin.Outc
 	return k.outcomes(publishers, errs), nil
 }
 
-// Fill makes the indexer store single ranges of chains; see package roleops.
+// Fill makes the indexer store single ranges of chains; see roleops.Fill.
 func (k *Keeper) Fill(ctx context.Context, requests []roleops.Fill) ([]admin.Outcome, error) {
 	if err := k.batchMode(len(requests)); err != nil {
 		return nil, err
@@ -180,7 +180,7 @@ func (k *Keeper) Release(ctx context.Context, publishers []peer.ID) ([]admin.Out
 	return k.outcomes(publishers, errs), nil
 }
 
-// Forget makes the indexer forget expired publishers; see package roleops. Frontends need no notice, because lookups do not find the
+// Forget makes the indexer forget expired publishers; see roleops.Forget. Frontends need no notice, because lookups do not find the
 // content, and the coverage report omits it.
 func (k *Keeper) Forget(ctx context.Context, requests []roleops.Forget) ([]admin.Outcome, error) {
 	if err := k.batchMode(len(requests)); err != nil {

@@ -12,7 +12,7 @@ import (
 	"github.com/signpost-index/signpost/store"
 )
 
-// Reclaim drops and extends empty ranges; see package roleops.
+// Reclaim drops and extends empty ranges; see roleops.Reclaim.
 func (k *Keeper) Reclaim(_ context.Context, requests []roleops.Reclaim) ([]admin.Outcome, error) {
 	if err := k.batchMode(len(requests)); err != nil {
 		return nil, err

@@ -16,7 +16,7 @@ const (
 	UnselectedPrefix = "unselected "
 	Stopped          = "stopped"   // the publisher is treated as denied
 	Announces        = "announces" // it announces to this index itself, so the flag does not apply to it
-	Own              = "own"       // like Announces, but over HTTP; see package roleops
+	Own              = "own"       // like Announces, but over HTTP; see roleops.OwnSharePath
 
 	// SelectionKey has the SelectionDigest of the flag for which all publishers have been examined. Until then, and without that
 	// flag, it has the digest of no IDs. It exists only while the pool follows an index.

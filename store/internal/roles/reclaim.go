@@ -12,7 +12,7 @@ import (
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// This file drops and extends ranges without content; see package roleops. It changes only old ranges and spans, on which neither the
+// This file drops and extends ranges without content; see roleops.Reclaim. It changes only old ranges and spans, on which neither the
 // progress of the chain nor a handoff depends.
 
 var errNotReclaimable = fmt.Errorf("the store does not have the range, or still needs it: %w", rows.ErrInvalid)
