@@ -90,7 +90,8 @@ func isFromMember(r *http.Request) bool {
 	}
 	// On a pool port, a route follows the path of a service.
 	matches := func(route string) bool { return strings.Contains(r.URL.Path, route) }
-	return r.UserAgent() == UserAgent && slices.ContainsFunc(sharedRoutes, matches)
+	isMember := len(r.Header[Header]) > 0 || r.UserAgent() == UserAgent // a proxy may replace the User-Agent
+	return isMember && slices.ContainsFunc(sharedRoutes, matches)
 }
 
 // Check returns an error that matches ErrMismatch if resp is from a Signpost server with another number. The request for the given path

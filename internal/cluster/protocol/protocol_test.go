@@ -65,6 +65,7 @@ func TestServersRefuseMembersOfOtherReleases(t *testing.T) {
 		{"frontend without a number", "/signpost/v1/pool", protocol.UserAgent, "", true},
 		{"copy without a number", "/signpost/v1/copy", "Go-http-client/1.1", "", true},
 		{"machine without a number", "/signpost/members", protocol.UserAgent, "", true},
+		{"another number behind a proxy", "/signpost/v1/roles/release", "proxy", "0", true},
 		{"script", "/signpost/v1/pool", "curl/8", "", false},
 		{"assigner of storetheindex", "/ingest/assigned", "Go-http-client/1.1", "", false},
 		{"lookup by another release", "/multihash/x", protocol.UserAgent, "0", false},
