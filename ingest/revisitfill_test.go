@@ -32,6 +32,10 @@ func TestFetchKeepsWhatFollowsALostAd(t *testing.T) {
 		_, isRequested, err := n.store.Revisit(c.id())
 		return err == nil && !isRequested
 	})
+	n.until("the head, which is not part of the fill, is applied", func() bool {
+		state, known, err := n.store.AdState(c.head)
+		return err == nil && known && state.Indexed()
+	})
 	for k := 2; k < len(ads); k++ {
 		n.wantFound(testMultihashes(t, fmt.Sprint(k), 10), fmt.Sprint(k))
 	}
