@@ -106,6 +106,8 @@ func TestHealthFailsUntilSkippedContentIsIndexed(t *testing.T) {
 	if err := n.ix.store.Unfreeze(); err != nil {
 		t.Fatal(err)
 	}
+	// The test has bypassed the disk watch, which reports its previous state while it is busy.
+	n.eventually("the disk watch sees the end of the freeze", func() bool { return !n.ix.disk.Frozen().Frozen })
 	if ready, reason := n.ix.ready(); ready || !strings.Contains(reason, "catching up") {
 		t.Errorf("ready() = %v, %q; want false, because the content that the indexer skipped is not indexed", ready, reason)
 	}
