@@ -45,28 +45,31 @@ type Chain struct {
 	Items     map[Name]Entry    // stored or adopted, and not killed; Name and Time are always those of the Stored entry
 	Killed    map[Name]bool
 	Metadata  map[int]Entry // for each context, the newest entry that describes it
+
+	Ledgers map[Name]Ledger // those of the converted stores, by their Inherited entries
+	Floor   map[AdID]bool   // the advertisements at which walks end without reading them
 }
 
 // Fold derives the state of a log from its entries, which may be in any order. Segments that were born until forgotten are void.
 func Fold(entries []Entry, forgotten Time) Chain {
+	entries = slices.DeleteFunc(slices.Clone(entries), func(e Entry) bool { return e.Name.Segment.Born <= forgotten })
 	c := Chain{
 		Ads: map[AdID]Ad{}, Positions: map[AdID]Position{},
 		Items: map[Name]Entry{}, Killed: map[Name]bool{}, Metadata: map[int]Entry{},
+		Ledgers: map[Name]Ledger{}, Floor: floorOf(entries),
 	}
 	var reset Time
 	for _, e := range entries {
 		switch {
-		case e.Name.Segment.Born <= forgotten:
 		case e.Op == Reset:
 			reset = max(reset, e.Time)
 		case e.Op == Killed:
 			c.Killed[e.Item] = true
+		case e.Op == Inherited:
+			c.Ledgers[e.Name] = e.Migration.Ledger
 		}
 	}
 	for _, e := range entries {
-		if e.Name.Segment.Born <= forgotten {
-			continue
-		}
 		if (e.Op == Stored || e.Op == Described) && e.newerThan(c.Metadata[e.Ad.Context]) {
 			c.Metadata[e.Ad.Context] = e
 		}
@@ -79,8 +82,10 @@ func Fold(entries []Entry, forgotten Time) Chain {
 		case e.Op == Stored && !c.Killed[e.Name]:
 			c.Items[e.Name] = e
 		case e.Op == Adopted && !c.Killed[e.Item] && e.Item.Segment.Born > forgotten:
-			e.Name, e.Time = e.Item, e.StoredAt
-			c.Items[e.Name] = e
+			if _, known := c.Items[e.Item]; !known { // the Stored entry takes precedence, in whatever order they come
+				e.Name, e.Time = e.Item, e.StoredAt
+				c.Items[e.Name] = e
+			}
 		}
 	}
 	return c
@@ -108,10 +113,15 @@ func (c Chain) RemovedAfter(context int, p Position) bool {
 	return removal != 0 && c.Positions[removal].Compare(p) > 0
 }
 
-// PositionOf returns the position of an item. Its advertisement can be unread, after an adoption or a reset. A removal then
-// follows it only if that walk began later than the item's own, because it would otherwise have passed the item first.
+// PositionOf returns the position of an item. Its advertisement can be unread, after an adoption, a reset or a conversion.
+// A removal then follows it only if that walk began later than the item's own, because it would otherwise have passed
+// the item first.
 func (c Chain) PositionOf(item Entry) Position {
-	if p, ok := c.Positions[item.Ad.ID]; ok {
+	p, ok := c.Positions[item.Ad.ID]
+	if item.Migrated() {
+		p, ok = c.migratedPosition(item)
+	}
+	if ok {
 		return p
 	}
 	return Position{Seen: item.Position.Seen}
@@ -134,11 +144,16 @@ type Cursor struct {
 	Position Position
 }
 
+// EndsWalk reports whether a walk that arrives at an advertisement has no need to read it.
+func (c Chain) EndsWalk(id AdID) bool {
+	_, read := c.Ads[id]
+	return read || id == 0 || c.Floor[id]
+}
+
 // Cursors returns the places at which walks have stopped. An advertisement appears once for each of its successors.
 func (c Chain) Cursors() (cursors []Cursor) {
 	for _, id := range c.adIDs() {
-		previous := c.Ads[id].Previous
-		if _, known := c.Ads[previous]; !known && previous != 0 {
+		if previous := c.Ads[id].Previous; !c.EndsWalk(previous) {
 			cursors = append(cursors, Cursor{previous, c.Positions[id].previous()})
 		}
 	}
@@ -150,7 +165,15 @@ func (c Chain) Cursors() (cursors []Cursor) {
 func (c Chain) Unstored(missing map[Name]bool) (work []Entry) {
 	stored := map[AdID]bool{}
 	for name, item := range c.Items {
-		stored[item.Ad.ID] = stored[item.Ad.ID] || !missing[name]
+		switch {
+		case missing[name]:
+		case !item.Migrated():
+			stored[item.Ad.ID] = true
+		case broken != "migrated content is not stored again":
+			for id, ad := range c.Ads {
+				stored[id] = stored[id] || c.Contains(item, ad)
+			}
+		}
 	}
 	for _, id := range c.adIDs() {
 		if ad := c.Ads[id]; ad.Kind == Add && !stored[id] && !c.RemovedAfter(ad.Context, c.Positions[id]) {

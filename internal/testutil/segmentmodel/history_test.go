@@ -38,16 +38,27 @@ func TestHistories(t *testing.T) {
 // TestEachRuleIsNeeded also shows that the checks can fail. Each search starts at a seed that is known to fail, so that it is quick.
 // After a change to the histories, copy the seeds that the test logs into the table.
 func TestEachRuleIsNeeded(t *testing.T) {
+	for name, script := range scenarios {
+		t.Run(name, func(t *testing.T) {
+			defer func() { broken = "" }()
+			broken = name
+			err := play(script)
+			if err == nil {
+				t.Fatal("the scenario passes without the rule")
+			}
+			t.Log(err)
+		})
+	}
 	for _, rule := range []struct {
 		name string
 		seed uint64
 	}{
-		{"replay after a copy", 15},
-		{"withdraw before a drop", 223},
-		{"adopt", 6},
-		{"correct positions", 1},
-		{"newer item survives", 0},
-		{"survivor has its replicas", 66},
+		{"replay after a copy", 3},
+		{"withdraw before a drop", 349},
+		{"adopt", 19},
+		{"correct positions", 5},
+		{"newer item survives", 2},
+		{"survivor has its replicas", 44},
 	} {
 		t.Run(rule.name, func(t *testing.T) {
 			defer func() { broken = "" }()
@@ -63,8 +74,7 @@ func TestEachRuleIsNeeded(t *testing.T) {
 	}
 }
 
-// run plays a history, and lets it settle three times: with the publisher as broken as it happens to be, with a healthy one,
-// and after a resync.
+// run plays a random history.
 func (w *world) run() error {
 	for range 700 {
 		var err error
@@ -83,6 +93,11 @@ func (w *world) run() error {
 			return err
 		}
 	}
+	return w.finish()
+}
+
+// finish lets the pool settle three times: with the publisher as broken as it happens to be, with a healthy one, and after a resync.
+func (w *world) finish() error {
 	w.steps, w.forgotten = nil, 0 // an expiry can be lost with the disks that knew of it
 	for _, m := range w.members {
 		m.down, m.side = false, 0
@@ -125,7 +140,9 @@ func (w *world) copies() map[AdID]int {
 	for _, m := range w.members {
 		for name, item := range m.Items {
 			if name.Segment.Born > w.forgotten {
-				n[item.Ad.ID]++
+				for _, id := range w.content(item) {
+					n[id]++
+				}
 			}
 		}
 	}
@@ -159,6 +176,23 @@ func (w *world) losesNothing(step func()) error {
 			return fmt.Errorf("the last item of advertisement %d was deleted", id)
 		}
 	}
+	return w.violation
+}
+
+// knownMigrated reports whether an item is migrated, and the log has its ledger. If that was lost with all owners, the content is
+// stored a second time.
+func knownMigrated(c Chain, item Entry) bool {
+	return item.Migrated() && c.Ledgers[item.Migration.Sources[0].Ledger] != nil
+}
+
+// checkStore checks that a reader may store an addition.
+func (w *world) checkStore(m *member, id AdID) error {
+	c := m.fold()
+	for name, item := range c.Items {
+		if knownMigrated(c, item) && !m.Missing[name] && slices.Contains(w.content(item), id) {
+			return fmt.Errorf("migrated advertisement %d is stored a second time", id)
+		}
+	}
 	return nil
 }
 
@@ -172,7 +206,9 @@ func (w *world) checkNotFound() error {
 		copies := w.copies()
 		for name, item := range absent.Items {
 			if name.Segment.Born > w.forgotten {
-				copies[item.Ad.ID]--
+				for _, id := range w.content(item) {
+					copies[id]--
+				}
 			}
 		}
 		for id, n := range copies {
@@ -228,9 +264,28 @@ func (w *world) settle() error {
 
 // checkReplicas checks that everything is stored exactly as often as configured, and that all drains have ended.
 func (w *world) checkReplicas() error {
-	for id, n := range w.copies() {
+	c := w.owner().fold()
+	replicas, ordinary, migrated := map[Name]int{}, map[AdID]int{}, map[AdID]bool{}
+	for _, m := range w.members {
+		for name, item := range m.Items {
+			replicas[name]++
+			for _, id := range w.content(item) {
+				ordinary[id] += count(!item.Migrated())
+				migrated[id] = migrated[id] || knownMigrated(c, item)
+			}
+			if item.Migrated() && w.lastWrite[name] <= w.forgotten {
+				return fmt.Errorf("the migrated advertisements %v have survived an expiry", w.content(item))
+			}
+		}
+	}
+	for name, n := range replicas {
 		if n != w.replicas {
-			return fmt.Errorf("advertisement %d has %d items", id, n)
+			return fmt.Errorf("the item of advertisements %v has %d replicas", w.content(c.Items[name]), n)
+		}
+	}
+	for id, n := range ordinary { // stores that have divided a context differently keep several migrated items
+		if n > w.replicas*count(!migrated[id]) {
+			return fmt.Errorf("advertisement %d has a duplicate", id)
 		}
 	}
 	all := reports(w.members)
@@ -250,7 +305,7 @@ func (w *world) checkRemovals() error {
 	c, p := w.owner().fold(), w.pub
 	for id := range w.copies() {
 		follows := func(r AdID) bool { _, read := c.Ads[r]; return read && p.precedes(id, r) && p.precedes(r, p.head) }
-		if p.removals(id, follows) && !w.unreliableOrder && !w.reverted {
+		if p.removals(id, follows) && !w.unreliableOrder && !w.reverted && !w.overlapped {
 			return fmt.Errorf("advertisement %d is found, although its removal has been read", id)
 		}
 	}
@@ -272,6 +327,9 @@ func (w *world) checkAnswers(resynced bool) error {
 			continue
 		}
 		removed := p.removals(ad.ID, func(r AdID) bool { return r > ad.ID && p.precedes(r, p.head) && (current || ordered) })
+		if !current && !resynced && w.overlapped {
+			continue // the old store may have seen the abandoned branch after the pool saw the removal
+		}
 		doubtful := !resynced && p.removals(ad.ID, func(r AdID) bool { return !p.precedes(r, p.head) && (r > ad.ID || !ordered) })
 		switch {
 		case removed && copies[ad.ID] > 0:

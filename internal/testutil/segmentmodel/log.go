@@ -3,11 +3,12 @@
 // It leaves out timers, bytes and the network's protocol. Each method is one atomic, durable step of one machine, and
 // history_test.go runs those steps in a random order, with faults between them. Nothing is indexed, so it is slow.
 //
-//	log.go      entries, and their names
-//	machine.go  what every machine does: follow, copy, drop
-//	chain.go    the fold of a log, and the reader's work as pure queries on it
-//	reader.go   the steps of the reader, which alone contacts the publisher
-//	planner.go  the assigner and the frontend, which compare numbers
+//	log.go        entries, and their names
+//	machine.go    what every machine does: follow, copy, drop
+//	chain.go      the fold of a log, and the reader's work as pure queries on it
+//	reader.go     the steps of the reader, which alone contacts the publisher
+//	planner.go    the assigner and the frontend, which compare numbers
+//	migration.go  the conversion of old stores, and the rules for their items
 //
 // Tests of the real store compare its tables with [Fold]. For a long run of the model itself, use
 //
@@ -66,6 +67,8 @@ const (
 	Killed              // Item is gone
 	Adopted             // Item exists, although the log lacks its Stored entry
 	Reset               // all walks that began earlier are void, so the chain is read again
+	Converted           // old stores have been converted, and walks end at their floor
+	Inherited           // an old store had this ledger
 )
 
 // An Entry is one fact in a publisher's log. The state depends only on the set of entries, and not on their order.
@@ -78,6 +81,8 @@ type Entry struct {
 	Metadata AdID // stands for the metadata of that advertisement
 	Item     Name
 	StoredAt Time // the time of an adopted item's Stored entry
+
+	Migration *Migration // only in the entries of a conversion, and in those that adopt its items
 }
 
 // compare is a total order of entries. An entry comes after all that its writer knew.

@@ -95,7 +95,8 @@ func (m *Machine) itemsIn(s Segment) (n int) {
 }
 
 // Follow takes up to limit entries from an owner. An owner keeps them, and a holder only applies them. They arrive in the
-// order of their times, so a log that has an entry also has all that the entry's writer knew.
+// order of their times, so a log that has an entry also has all that the entry's writer knew. Entries with the same time, such as
+// those of a conversion, arrive together even if they exceed the limit, which must be positive.
 func (m *Machine) Follow(owner *Machine, limit int) {
 	m.Forget(owner.Forgotten)
 	keeps := m.Owner && !m.LogLeaving
@@ -110,7 +111,10 @@ func (m *Machine) Follow(owner *Machine, limit int) {
 		}
 	}
 	slices.SortFunc(missing, Entry.compare)
-	for _, e := range missing[:min(limit, len(missing))] {
+	for i, e := range missing {
+		if i >= limit && (e.Time != missing[i-1].Time || broken == "conversion travels whole") {
+			break
+		}
 		if keeps {
 			m.Log[e.Name.Segment] = append(m.Log[e.Name.Segment], e)
 		} else {

@@ -32,11 +32,14 @@ func (m *Machine) Work(p Publisher, members []*Machine, replicas int) []Entry {
 
 // unread fetches a new head, and the advertisements at which walks have stopped.
 func (m *Machine) unread(c Chain, p Publisher) (work []Entry) {
-	cursors := c.Cursors()
-	if head, ok := p.Head(); ok {
-		if _, known := c.Ads[head]; !known && head != 0 {
-			cursors = append(cursors, Cursor{head, Position{Seen: m.tick()}})
+	for name, item := range c.Items {
+		if item.Migrated() && m.Missing[name] && broken != "no floor while an item is missing" {
+			c.Floor = nil // only the chain can tell which additions the item had
 		}
+	}
+	cursors := c.Cursors()
+	if head, ok := p.Head(); ok && !c.EndsWalk(head) {
+		cursors = append(cursors, Cursor{head, Position{Seen: m.tick()}})
 	}
 	for _, cursor := range cursors {
 		if ad, ok := p.Ad(cursor.Ad); ok {
@@ -52,13 +55,22 @@ func (m *Machine) unstored(c Chain, p Publisher) []Entry {
 }
 
 // duplicates finds the items that another item replaces. A duplicate yields only to a newer item, so two readers cannot kill
-// each other's items, and only once that item has all of its replicas.
+// each other's items, and only once that item has all of its replicas. A migrated item never yields, because it may have
+// further content, and so it counts as newer than any other.
 func (c Chain) duplicates(members []*Machine, replicas int) (work []Entry) {
 	all := names(c.Items)
 	for _, name := range all {
+		item := c.Items[name]
+		if item.Migrated() {
+			continue
+		}
 		replaces := func(other Name) bool {
-			return other != name && c.Items[other].Ad.ID == c.Items[name].Ad.ID &&
-				(c.Items[other].newerThan(c.Items[name]) || broken == "newer item survives") &&
+			survivor := c.Items[other]
+			newer := survivor.newerThan(item)
+			if survivor.Migrated() {
+				newer = broken != "duplicate yields to a migrated item"
+			}
+			return other != name && c.Contains(survivor, item.Ad) && (newer || broken == "newer item survives") &&
 				(countPromises(members, other) >= replicas || broken == "survivor has its replicas")
 		}
 		if slices.ContainsFunc(all, replaces) {
@@ -80,7 +92,9 @@ func (m *Machine) Adopt(member *Machine) {
 	for _, name := range names(member.Items) {
 		item := member.Items[name]
 		if _, known := c.Items[name]; !known && !c.Killed[name] && !m.void(name.Segment) {
-			work = append(work, Entry{Op: Adopted, Item: name, Ad: item.Ad, Position: item.Position, StoredAt: item.Time})
+			work = append(work, Entry{
+				Op: Adopted, Item: name, Ad: item.Ad, Position: item.Position, StoredAt: item.Time, Migration: item.Migration,
+			})
 		}
 		if theirs := member.Metadata[item.Ad.Context]; theirs.newerThan(c.Metadata[item.Ad.Context]) {
 			work = append(work, Entry{Op: Described, Ad: item.Ad, Metadata: theirs.Metadata})

@@ -1,6 +1,7 @@
 package segmentmodel
 
 import (
+	"cmp"
 	"maps"
 	"math/rand/v2"
 	"slices"
@@ -62,14 +63,29 @@ type world struct {
 	seen            map[AdID]bool // the advertisements that some machine has read
 	destroyed       map[AdID]int  // the number of disks that were lost with an item of each advertisement
 	misordered      int           // items of the current branch that an older removal has killed
+	violation       error         // found in the middle of a step
+
+	late       []OldStore        // old stores and snapshots that can be converted at any time
+	overlapped bool              // an old store was still running after the start, so it may have seen a head later than the pool
+	digests    map[string][]AdID // the additions in each old record
+	lastWrite  map[Name]Time     // for each migrated item
+}
+
+func emptyWorld(random *rand.Rand) *world {
+	return &world{
+		rand: random, now: 1000, pub: &publisher{ads: []Ad{{}}, lostAds: map[AdID]bool{}, lostEntries: map[AdID]bool{}},
+		seen: map[AdID]bool{}, destroyed: map[AdID]int{}, digests: map[string][]AdID{}, lastWrite: map[Name]Time{},
+	}
 }
 
 func newWorld(seed uint64) *world {
-	w := &world{rand: rand.New(rand.NewPCG(seed, 0)), now: 1000, seen: map[AdID]bool{}, destroyed: map[AdID]int{}}
+	w := emptyWorld(rand.New(rand.NewPCG(seed, 0)))
 	w.replicas, w.unreliableOrder = []int{1, 2, 2, 2, 3}[w.rand.IntN(5)], w.rand.IntN(2) == 0
-	w.pub = &publisher{ads: []Ad{{}}, lostAds: map[AdID]bool{}, lostEntries: map[AdID]bool{}}
 	for range w.replicas + w.rand.IntN(2) {
 		w.addMachine()
+	}
+	if w.rand.IntN(2) == 0 {
+		w.startFromOldStores()
 	}
 	return w
 }
@@ -128,6 +144,9 @@ func (w *world) read(m *member) bool {
 	work := m.Work(w.pub, machines(w.reachable(m), nil), w.replicas)
 	if len(work) > 0 {
 		e := pick(w, work)
+		if e.Op == Stored {
+			w.violation = cmp.Or(w.violation, w.checkStore(m, e.Ad.ID))
+		}
 		m.write(e)
 		w.seen[e.Ad.ID] = true
 	}
@@ -218,7 +237,7 @@ func (w *world) work() {
 func (w *world) disturb() {
 	m, p := pick(w, w.members), w.pub
 	some := AdID(w.rand.IntN(len(p.ads)))
-	switch w.rand.IntN(19) {
+	switch w.rand.IntN(20) {
 	case 0:
 		m.down, m.Memory = true, Memory{}
 	case 1, 2:
@@ -269,13 +288,25 @@ func (w *world) disturb() {
 		if m.Owner && !m.LogLeaving && w.rand.IntN(2) == 0 {
 			m.write(Entry{Op: Reset})
 		}
+	case 19: // a late store joins, or a snapshot replaces a disk
+		switch n := w.rand.IntN(6); {
+		case n == 0:
+			w.late, w.overlapped = append(w.late, w.randomOldStore()), true
+		case n == 1 && len(w.late) > 0:
+			w.convert([]OldStore{pick(w, w.late)}, []*member{m})
+		case n == 2 && len(w.late) > 0:
+			w.addMachine()
+			w.convert([]OldStore{pick(w, w.late)}, w.members[len(w.members)-1:])
+		}
 	}
 }
 
 func (w *world) replaceDisk(m *member, d Disk) {
 	for name, item := range m.Items {
 		if _, kept := d.Items[name]; !kept || d.Leaving[name.Segment] {
-			w.destroyed[item.Ad.ID]++
+			for _, id := range w.content(item) {
+				w.destroyed[id]++
+			}
 		}
 	}
 	m.Disk, m.Memory = d, Memory{}
