@@ -45,6 +45,7 @@ type Chain struct {
 	Items     map[Name]Entry    // stored or adopted, and not killed; Name and Time are always those of the Stored entry
 	Killed    map[Name]bool
 	Metadata  map[int]Entry // for each context, the newest entry that describes it
+	Waived    map[AdID]bool // the advertisements whose newest Waived or Requeued entry is a waiver, and later than any Reset
 
 	Ledgers map[Name]Ledger // those of the converted stores, by their Inherited entries
 	Floor   map[AdID]bool   // the advertisements at which walks end without reading them
@@ -56,7 +57,7 @@ func Fold(entries []Entry, forgotten Time) Chain {
 	c := Chain{
 		Ads: map[AdID]Ad{}, Positions: map[AdID]Position{},
 		Items: map[Name]Entry{}, Killed: map[Name]bool{}, Metadata: map[int]Entry{},
-		Ledgers: map[Name]Ledger{}, Floor: floorOf(entries),
+		Waived: map[AdID]bool{}, Ledgers: map[Name]Ledger{}, Floor: floorOf(entries),
 	}
 	var reset Time
 	for _, e := range entries {
@@ -69,6 +70,7 @@ func Fold(entries []Entry, forgotten Time) Chain {
 			c.Ledgers[e.Name] = e.Migration.Ledger
 		}
 	}
+	decisions := map[AdID]Entry{}
 	for _, e := range entries {
 		if (e.Op == Stored || e.Op == Described) && e.newerThan(c.Metadata[e.Ad.Context]) {
 			c.Metadata[e.Ad.Context] = e
@@ -79,6 +81,10 @@ func Fold(entries []Entry, forgotten Time) Chain {
 			if p, ok := c.Positions[e.Ad.ID]; !ok || e.Position.Compare(p) < 0 {
 				c.Positions[e.Ad.ID] = e.Position
 			}
+		case e.Op == Waived, e.Op == Requeued && broken != "requeue cancels a waiver":
+			if e.newerThan(decisions[e.Ad.ID]) {
+				decisions[e.Ad.ID] = e
+			}
 		case e.Op == Stored && !c.Killed[e.Name]:
 			c.Items[e.Name] = e
 		case e.Op == Adopted && !c.Killed[e.Item] && e.Item.Segment.Born > forgotten:
@@ -86,6 +92,11 @@ func Fold(entries []Entry, forgotten Time) Chain {
 				e.Name, e.Time = e.Item, e.StoredAt
 				c.Items[e.Name] = e
 			}
+		}
+	}
+	for id, e := range decisions {
+		if e.Op == Waived && (e.Time > reset || broken == "reset cancels a waiver") {
+			c.Waived[id] = true
 		}
 	}
 	return c
@@ -160,8 +171,8 @@ func (c Chain) Cursors() (cursors []Cursor) {
 	return cursors
 }
 
-// Unstored returns Stored entries for the additions that no removal follows, and of which no member has an item. The argument
-// lists the items that no member has, and may be nil.
+// Unstored returns Stored entries for the additions that are not waived, that no removal follows, and of which no member has an item.
+// The argument lists the items that no member has, and may be nil.
 func (c Chain) Unstored(missing map[Name]bool) (work []Entry) {
 	stored := map[AdID]bool{}
 	for name, item := range c.Items {
@@ -176,7 +187,8 @@ func (c Chain) Unstored(missing map[Name]bool) (work []Entry) {
 		}
 	}
 	for _, id := range c.adIDs() {
-		if ad := c.Ads[id]; ad.Kind == Add && !stored[id] && !c.RemovedAfter(ad.Context, c.Positions[id]) {
+		waived := c.Waived[id] && broken != "waived content is not stored"
+		if ad := c.Ads[id]; ad.Kind == Add && !stored[id] && !waived && !c.RemovedAfter(ad.Context, c.Positions[id]) {
 			work = append(work, Entry{Op: Stored, Ad: ad, Position: c.Positions[id], Metadata: c.Newest(ad.Context, false)})
 		}
 	}

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"maps"
+	"reflect"
 	"slices"
 	"testing"
 
@@ -53,12 +55,12 @@ func TestEachRuleIsNeeded(t *testing.T) {
 		name string
 		seed uint64
 	}{
-		{"replay after a copy", 3},
-		{"withdraw before a drop", 349},
-		{"adopt", 19},
-		{"correct positions", 5},
-		{"newer item survives", 2},
-		{"survivor has its replicas", 44},
+		{"replay after a copy", 7},
+		{"withdraw before a drop", 389},
+		{"adopt", 37},
+		{"correct positions", 13},
+		{"newer item survives", 9},
+		{"survivor has its replicas", 73},
 	} {
 		t.Run(rule.name, func(t *testing.T) {
 			defer func() { broken = "" }()
@@ -71,6 +73,27 @@ func TestEachRuleIsNeeded(t *testing.T) {
 			}
 			t.Error("no history fails without the rule")
 		})
+	}
+}
+
+// TestFoldIgnoresOrder checks that the state is a function of the set of entries.
+func TestFoldIgnoresOrder(t *testing.T) {
+	first := seedtest.Seed(t)
+	for i := range slowtest.Size[uint64](5, 30) {
+		w := newWorld(first + i)
+		if err := w.run(); err != nil {
+			t.Fatal(err)
+		}
+		entries := slices.Concat(slices.Collect(maps.Values(w.owner().Log))...)
+		slices.SortFunc(entries, Entry.compare)
+		for n := 0; n <= len(entries); n += 10 {
+			prefix := slices.Clone(entries[:n])
+			want := Fold(prefix, w.forgotten)
+			w.rand.Shuffle(n, func(i, j int) { prefix[i], prefix[j] = prefix[j], prefix[i] })
+			if got := Fold(prefix, w.forgotten); !reflect.DeepEqual(got, want) {
+				t.Fatalf("SIGNPOST_SEED=%d: %d shuffled entries give %v, want %v", first+i, n, got, want)
+			}
+		}
 	}
 }
 
@@ -96,7 +119,7 @@ func (w *world) run() error {
 	return w.finish()
 }
 
-// finish lets the pool settle three times: with the publisher as broken as it happens to be, with a healthy one, and after a resync.
+// finish lets the pool settle with the publisher as broken as it happens to be, with a healthy one, after a requeue, and after a resync.
 func (w *world) finish() error {
 	w.steps, w.forgotten = nil, 0 // an expiry can be lost with the disks that knew of it
 	for _, m := range w.members {
@@ -110,6 +133,7 @@ func (w *world) finish() error {
 		return err
 	}
 	clear(w.destroyed)
+	clear(w.purged)
 	w.pub.dead = false
 	clear(w.pub.lostAds)
 	clear(w.pub.lostEntries)
@@ -118,6 +142,17 @@ func (w *world) finish() error {
 	}
 	if err := w.checkAnswers(false); err != nil {
 		return err
+	}
+	if waived := w.waived(w.owner()); len(waived) > 0 {
+		for _, id := range waived[:(len(waived)+1)/2] { // the resync cancels the others
+			w.owner().write(Entry{Op: Requeued, Ad: Ad{ID: id}})
+		}
+		if err := w.settle(); err != nil {
+			return fmt.Errorf("after a requeue: %w", err)
+		}
+		if err := w.checkAnswers(false); err != nil {
+			return fmt.Errorf("after a requeue: %w", err)
+		}
 	}
 	w.owner().write(Entry{Op: Reset})
 	if err := w.settle(); err != nil {
@@ -153,6 +188,8 @@ func (w *world) copies() map[AdID]int {
 func (w *world) mayLose(id AdID) bool {
 	p := w.pub
 	switch {
+	case w.purged[id]:
+		return true
 	case p.removals(id, func(r AdID) bool { return w.seen[r] && !p.precedes(r, id) }):
 		return true
 	case w.destroyed[id] >= w.replicas: // all machines that had made a promise may have broken it
@@ -187,6 +224,9 @@ func knownMigrated(c Chain, item Entry) bool {
 
 // checkStore checks that a reader may store an addition.
 func (w *world) checkStore(m *member, id AdID) error {
+	if slices.Contains(w.waived(m), id) {
+		return fmt.Errorf("waived advertisement %d is stored", id)
+	}
 	c := m.fold()
 	for name, item := range c.Items {
 		if knownMigrated(c, item) && !m.Missing[name] && slices.Contains(w.content(item), id) {
@@ -313,9 +353,9 @@ func (w *world) checkRemovals() error {
 }
 
 // checkAnswers compares the disks with the result of applying the chain from its oldest advertisement to its head. Until a
-// resync, a removal on an abandoned branch may still hold, as it does in storetheindex.
+// resync, a removal on an abandoned branch may still hold, as it does in storetheindex. A waived addition may be absent.
 func (w *world) checkAnswers(resynced bool) error {
-	p, copies := w.pub, w.copies()
+	p, copies, waived := w.pub, w.copies(), w.waived(w.owner())
 	ordered := !w.unreliableOrder && !w.reverted // the pool can tell which of two branches is newer
 	newest := map[int]AdID{}
 	for _, ad := range p.ads[1:] {
@@ -334,7 +374,7 @@ func (w *world) checkAnswers(resynced bool) error {
 		switch {
 		case removed && copies[ad.ID] > 0:
 			return fmt.Errorf("removed advertisement %d is found", ad.ID)
-		case current && !removed && !doubtful && copies[ad.ID] == 0:
+		case current && !removed && !doubtful && !slices.Contains(waived, ad.ID) && copies[ad.ID] == 0:
 			return fmt.Errorf("advertisement %d is not found", ad.ID)
 		}
 	}

@@ -69,6 +69,8 @@ const (
 	Reset               // all walks that began earlier are void, so the chain is read again
 	Converted           // old stores have been converted, and walks end at their floor
 	Inherited           // an old store had this ledger
+	Waived              // Ad is not to be stored, but an item that it already has stays; only Ad.ID is set
+	Requeued            // the waiver of Ad is cancelled; only Ad.ID is set
 )
 
 // An Entry is one fact in a publisher's log. The state depends only on the set of entries, and not on their order.

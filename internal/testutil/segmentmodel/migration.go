@@ -21,8 +21,9 @@ import (
 type Outcome int
 
 const (
-	Applied Outcome = iota + 1
-	Skipped         // the store was frozen, and lacks the content of this addition
+	Applied  Outcome = iota + 1
+	Skipped          // the store was frozen, and lacks the content of this addition
+	Rejected         // the store has given up on this addition, or the operator has skipped it
 )
 
 // A Row is an entry of an old ledger.
@@ -128,6 +129,9 @@ func Convert(stores []OldStore, machines []*Machine) {
 			Migration: &Migration{Sources: m.sources},
 		})
 	}
+	for _, id := range rejected(stores) {
+		write(0, Entry{Op: Waived, Ad: Ad{ID: id}})
+	}
 	for _, m := range machines {
 		m.Owner = true
 		m.applyOwnLog()
@@ -141,6 +145,20 @@ func (l Ledger) keyAt(local int) AdID {
 		}
 	}
 	return 0
+}
+
+// rejected returns the additions that some store has rejected, and that none has applied.
+func rejected(stores []OldStore) (ids []AdID) {
+	for _, store := range stores {
+		for id, row := range store.Ledger {
+			applied := slices.ContainsFunc(stores, func(s OldStore) bool { return s.Ledger[id].Outcome == Applied })
+			if row.Outcome == Rejected && !applied && broken != "old rejections are waivers" {
+				ids = append(ids, id)
+			}
+		}
+	}
+	slices.Sort(ids)
+	return slices.Compact(ids)
 }
 
 // commonFloor returns the advertisements that every store has at or below its checkpoint, and below all of its skipped content.
@@ -169,7 +187,8 @@ func commonFloor(stores []OldStore) map[AdID]bool {
 
 // floorOf returns the floor of a log that has no void entries. The removals in a floor have been applied only to the records of its own
 // conversion. It therefore ends no walks if the log has any other content that may be as old: that of a second conversion, an adopted
-// item, or an advertisement that was read within the floor. Without a floor the reader fetches more advertisements, but no more entries.
+// item, or an advertisement that was read within the floor. A Reset, or a requeue within it, asks for those advertisements
+// to be read. Without a floor the reader fetches more advertisements, but not the entries that a migrated item contains.
 func floorOf(entries []Entry) map[AdID]bool {
 	floor, conversions := map[AdID]bool{}, 0
 	for _, e := range entries {
@@ -185,7 +204,8 @@ func floorOf(entries []Entry) map[AdID]bool {
 		switch {
 		case e.Op == Reset && broken != "no floor after a reset",
 			e.Op == Adopted && broken != "no floor after an adoption",
-			e.Op == Read && floor[e.Ad.ID] && broken != "no floor after a read within it":
+			e.Op == Read && floor[e.Ad.ID] && broken != "no floor after a read within it",
+			e.Op == Requeued && floor[e.Ad.ID] && broken != "no floor after a requeue within it":
 			return nil
 		}
 	}

@@ -12,6 +12,7 @@ const (
 	finished   progress = iota
 	unfinished          // pending, in a gap, or not yet reached by a backlog
 	frozen
+	rejecting
 )
 
 // oldStore returns a store that has walked from the given heads, in that order. The result of an old store does not depend on the order in
@@ -37,6 +38,8 @@ func (w *world) oldStore(heads []AdID, progressOf func(AdID) progress) OldStore 
 			s.Records = slices.DeleteFunc(s.Records, func(r Record) bool { return r.Context == ad.Context })
 		case ad.Kind == Add && state == frozen:
 			row.Outcome = Skipped
+		case ad.Kind == Add && state == rejecting:
+			row.Outcome = Rejected
 		case ad.Kind == Add:
 			j := slices.IndexFunc(s.Records, func(r Record) bool { return r.Context == ad.Context && r.Last > hole })
 			if j < 0 {
@@ -69,7 +72,7 @@ func (w *world) randomOldStore() OldStore {
 	state, troubled := finished, w.rand.IntN(3) > 0
 	return w.oldStore([]AdID{AdID(w.rand.IntN(int(head) + 1)), head}, func(AdID) progress {
 		if troubled && w.rand.IntN(3) == 0 {
-			state = pick(w, []progress{finished, finished, unfinished, frozen})
+			state = pick(w, []progress{finished, finished, unfinished, frozen, rejecting})
 		}
 		return state
 	})

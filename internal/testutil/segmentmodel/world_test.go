@@ -63,6 +63,7 @@ type world struct {
 	seen            map[AdID]bool // the advertisements that some machine has read
 	destroyed       map[AdID]int  // the number of disks that were lost with an item of each advertisement
 	misordered      int           // items of the current branch that an older removal has killed
+	purged          map[AdID]bool // the advertisements whose items an operator has killed
 	violation       error         // found in the middle of a step
 
 	late       []OldStore        // old stores and snapshots that can be converted at any time
@@ -75,6 +76,7 @@ func emptyWorld(random *rand.Rand) *world {
 	return &world{
 		rand: random, now: 1000, pub: &publisher{ads: []Ad{{}}, lostAds: map[AdID]bool{}, lostEntries: map[AdID]bool{}},
 		seen: map[AdID]bool{}, destroyed: map[AdID]int{}, digests: map[string][]AdID{}, lastWrite: map[Name]Time{},
+		purged: map[AdID]bool{},
 	}
 }
 
@@ -237,7 +239,7 @@ func (w *world) work() {
 func (w *world) disturb() {
 	m, p := pick(w, w.members), w.pub
 	some := AdID(w.rand.IntN(len(p.ads)))
-	switch w.rand.IntN(20) {
+	switch w.rand.IntN(22) {
 	case 0:
 		m.down, m.Memory = true, Memory{}
 	case 1, 2:
@@ -298,7 +300,48 @@ func (w *world) disturb() {
 			w.addMachine()
 			w.convert([]OldStore{pick(w, w.late)}, w.members[len(w.members)-1:])
 		}
+	case 20:
+		if m.Owner && !m.LogLeaving {
+			w.waive(m, some, w.rand.IntN(2) == 0)
+		}
+	case 21:
+		if waived := w.waived(m); len(waived) > 0 && !m.LogLeaving {
+			m.write(Entry{Op: Requeued, Ad: Ad{ID: pick(w, waived)}})
+		}
 	}
+}
+
+// waive skips an advertisement. If purge is set, it also kills its items, as the removal of a provider does.
+func (w *world) waive(m *member, id AdID, purge bool) {
+	m.write(Entry{Op: Waived, Ad: Ad{ID: id}})
+	items := m.fold().Items
+	for _, name := range names(items) {
+		if purge && !items[name].Migrated() && items[name].Ad.ID == id {
+			m.write(Entry{Op: Killed, Item: name})
+			w.purged[id] = true
+		}
+	}
+}
+
+// waived returns the advertisements that a machine knows to be waived. It replays the log, and so is independent of Fold.
+func (w *world) waived(m *member) []AdID {
+	entries := slices.Concat(slices.Collect(maps.Values(m.Log))...)
+	entries = slices.DeleteFunc(entries, func(e Entry) bool { return e.Op != Waived && e.Op != Requeued && e.Op != Reset })
+	slices.SortFunc(entries, Entry.compare)
+	waived := map[AdID]bool{}
+	var reset Time
+	for _, e := range entries {
+		switch {
+		case e.Op == Reset:
+			clear(waived)
+			reset = e.Time
+		case e.Op == Waived && e.Time > reset:
+			waived[e.Ad.ID] = true
+		default:
+			delete(waived, e.Ad.ID)
+		}
+	}
+	return slices.Sorted(maps.Keys(waived))
 }
 
 func (w *world) replaceDisk(m *member, d Disk) {

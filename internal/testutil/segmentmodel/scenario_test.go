@@ -35,10 +35,11 @@ func (s *scenario) extend(from AdID, chain string) {
 	}
 }
 
-// store returns an old store. Each character is the state of one advertisement: '+' is finished, '.' unfinished and 'f' frozen.
+// store returns an old store. Each character is the state of one advertisement: '+' is finished, '.' unfinished, 'f' frozen and
+// 'x' rejected.
 func (s *scenario) store(states string) OldStore {
 	return s.oldStore([]AdID{AdID(len(states))}, func(id AdID) progress {
-		return map[byte]progress{'+': finished, '.': unfinished, 'f': frozen}[states[id-1]]
+		return map[byte]progress{'+': finished, '.': unfinished, 'f': frozen, 'x': rejecting}[states[id-1]]
 	})
 }
 
@@ -76,6 +77,10 @@ var scenarios = map[string]func() *scenario{
 	"floor of all stores":                  converted("ar", "++", "+"), // one replica has missed the removal
 	"floor below the checkpoint":           converted("aab", "+.+"),
 	"floor below skipped content":          converted("ab", "f+"),
+	"no floor after a requeue within it":   converted("a", "x"),
+	"waived content is not stored":         converted("aa", ".x"),
+	"requeue cancels a waiver":             converted("aa", ".x"),
+	"reset cancels a waiver":               converted("aa", "xx"),
 
 	"old walks are not resumed": func() *scenario {
 		s := newScenario("ar")
@@ -94,6 +99,14 @@ var scenarios = map[string]func() *scenario{
 		s := newScenario("ar")
 		s.extend(1, "a") // the removal is abandoned, so a resync must restore the first addition beside the second
 		s.join(s.oldStore([]AdID{2, 3}, func(AdID) progress { return finished }))
+		return s
+	},
+	"old rejections are waivers": func() *scenario {
+		s := converted("aa", ".x")()
+		s.rest()
+		if s.copies()[2] > 0 {
+			s.err = errors.New("the rejected advertisement is stored")
+		}
 		return s
 	},
 	"placed by all of its records": func() *scenario {
