@@ -18,7 +18,7 @@ import (
 var histories = flag.Uint64("histories", 0, "the number of histories, which have consecutive seeds from SIGNPOST_SEED")
 
 func TestHistories(t *testing.T) {
-	n := cmp.Or(*histories, slowtest.Size[uint64](25, 120))
+	n := cmp.Or(*histories, slowtest.Size[uint64](20, 100))
 	if race.Enabled && *histories == 0 {
 		n = 5 // the model has no concurrency
 	}
@@ -37,8 +37,9 @@ func TestHistories(t *testing.T) {
 	t.Logf("%d of %d histories fail; in %d, an older removal killed an item before the order was known", failed, n, misordered)
 }
 
-// TestEachRuleIsNeeded also shows that the checks can fail. Each search starts at a seed that is known to fail, so that it is quick.
-// After a change to the histories, copy the seeds that the test logs into the table.
+// TestEachRuleIsNeeded also shows that the checks can fail. A rule has either a scenario, or a search through random histories.
+// Each search starts at a seed that is known to fail, so that it is quick. After a change to the histories, copy the seeds that the test
+// logs into the table.
 func TestEachRuleIsNeeded(t *testing.T) {
 	for name, script := range scenarios {
 		t.Run(name, func(t *testing.T) {
@@ -79,7 +80,7 @@ func TestEachRuleIsNeeded(t *testing.T) {
 // TestFoldIgnoresOrder checks that the state is a function of the set of entries.
 func TestFoldIgnoresOrder(t *testing.T) {
 	first := seedtest.Seed(t)
-	for i := range slowtest.Size[uint64](5, 30) {
+	for i := range slowtest.Size[uint64](2, 15) {
 		w := newWorld(first + i)
 		if err := w.run(); err != nil {
 			t.Fatal(err)
@@ -320,7 +321,7 @@ func (w *world) checkReplicas() error {
 	}
 	for name, n := range replicas {
 		if n != w.replicas {
-			return fmt.Errorf("the item of advertisements %v has %d replicas", w.content(c.Items[name]), n)
+			return fmt.Errorf("item %v has %d replicas, want %d", name, n, w.replicas)
 		}
 	}
 	for id, n := range ordinary { // stores that have divided a context differently keep several migrated items

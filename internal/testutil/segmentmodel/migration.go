@@ -13,7 +13,8 @@ import (
 //  2. A migrated item's position is that of the newest read advertisement that it is known to contain. Until there is one, only the
 //     removals of walks that began after the last write follow it.
 //  3. Walks end at the floor, which is the part of the chain that all stores have completed. The reader reads everything above it
-//     again, from the head. It does not resume the old walks, because they lack the removals that the store has applied above them.
+//     again, from the head. It does not resume at the old cursors and pending advertisements, because the log would then lack the
+//     removals that the store has applied above them.
 //  4. The floor applies only while the conversion accounts for all content below it; see floorOf.
 //  5. A conversion is written at the time of the last write, so a later expiry, Reset or description overrides it.
 
@@ -104,7 +105,9 @@ func Convert(stores []OldStore, machines []*Machine) {
 	for i, store := range stores {
 		ledger := write(0, Entry{Op: Inherited, Migration: &Migration{Ledger: store.Ledger}})
 		for _, r := range store.Records {
-			j := slices.IndexFunc(matches, func(m match) bool { return m.sources[0].Context == r.Context && m.sources[0].Digest == r.Digest })
+			j := slices.IndexFunc(matches, func(m match) bool {
+				return m.sources[0].Context == r.Context && m.sources[0].Digest == r.Digest
+			})
 			if j < 0 {
 				j, matches = len(matches), append(matches, match{})
 			}
