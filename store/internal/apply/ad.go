@@ -1,7 +1,6 @@
 package apply
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -73,7 +72,7 @@ func (w *AdWriter) Put(mhs []multihash.Multihash) error {
 		return err
 	}
 	defer w.s.Exit()
-	if err := checkAll(mhs); err != nil {
+	if err := records.CheckMultihashes(mhs); err != nil {
 		return err
 	}
 	err := w.put(mhs)
@@ -83,34 +82,14 @@ func (w *AdWriter) Put(mhs []multihash.Multihash) error {
 	return err
 }
 
-func checkAll(mhs []multihash.Multihash) error {
-	for _, mh := range mhs {
-		if err := records.CheckMultihash(mh); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
 func (w *AdWriter) put(mhs []multihash.Multihash) error {
 	err := w.s.Admit(w.ad.Publisher, len(mhs)*len(postings.Hash{}), func() error { return w.prepare(len(mhs)) })
 	if err != nil || w.generation.ID == 0 {
 		return err
 	}
-	buf := putBuffers.Get().(*putBuffer)
-	defer buf.release()
-	buf.hs = w.s.Index.HashAll(buf.hs[:0], mhs)
-	hs := buf.dedupe()
-	err = w.s.Admit(w.ad.Publisher, 0, func() error { // check again, because the store may have frozen during hashing
-		err := w.s.LogPostings(w.generation.ID, hs)
-		return cmp.Or(w.s.Disk.Err(), err)
-	})
-	if err != nil {
-		return err
-	}
-	w.generation.Count += uint64(len(hs))
-	w.s.Metrics.Puts.Add(float64(len(hs)))
-	return nil
+	n, err := records.PutPostings(w.s, w.ad.Publisher, w.generation.ID, mhs)
+	w.generation.Count += n
+	return err
 }
 
 // prepare finds or creates the ad's generation on the first non-empty Put. A generation is a group of postings that

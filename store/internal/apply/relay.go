@@ -20,7 +20,7 @@ func Relay(s *state.State, provider peer.ID, contextID, metadata []byte, mhs []m
 	}
 	defer s.Exit()
 	w := &AdWriter{s: s, ad: records.RelayedAd(provider, contextID, metadata)}
-	if err := errors.Join(records.CheckRecord(w.ad), checkAll(mhs)); err != nil {
+	if err := errors.Join(records.CheckRecord(w.ad), records.CheckMultihashes(mhs)); err != nil {
 		return 0, err
 	}
 	if seq, err = w.relay(mhs); err != nil && !errors.Is(err, engine.ErrFrozen) {

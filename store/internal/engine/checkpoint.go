@@ -43,7 +43,7 @@ func (s *DB) checkpoint(dir string) error {
 		return err
 	}
 	// The format file is written last, and marks the copy as complete.
-	if err := WriteFormat(disk, dir); err != nil {
+	if err := WriteFormat(disk, dir, s.Config.Format()); err != nil {
 		return err
 	}
 	return errors.Join(database.SyncDir(disk, disk.PathDir(dir)), disk.Err())

@@ -43,6 +43,9 @@ type Config struct {
 	// store calls Passed for each ad that the mark newly covers, in chain order. After a crash, some ads may be
 	// reported again. Passed must not block or call the store.
 	Passed func(publisher peer.ID, ad rows.AdRef)
+	// Segments selects the unreleased format in which the store keeps a log of facts for each publisher (doc/engineers/segments.md).
+	// Open then converts a directory of an older format, which cannot be undone.
+	Segments bool
 
 	Tuning // for tests
 }
@@ -57,6 +60,8 @@ type Tuning struct {
 	MaxRegistered    int    // maximum number of providers known only through Register
 	MinReclaim       uint64 // minimum number of removed postings that triggers reclaiming their space
 	MoveRows         int    // maximum number of ads by which one transaction advances a publisher's checkpoint
+	SegmentBytes     uint64 // size at which a segment of a publisher's log is sealed
+	StepAds          int    // maximum number of advertisements or entries that one step of a log's upkeep handles
 	// SurviveViolations makes a test handle a violated invariant as a release does, instead of panicking.
 	SurviveViolations bool
 }

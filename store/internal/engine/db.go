@@ -106,7 +106,7 @@ func (s *DB) Open(loadState func() error, tasks ...*Task) (err error) {
 	if dir == "" {
 		return fmt.Errorf("open store: no directory given: %w", rows.ErrInvalid)
 	}
-	if _, err := FindFormat(fs, dir); err != nil {
+	if _, err := FindFormat(s.Config); err != nil {
 		return err
 	}
 	if err := database.MakeDir(fs, dir); err != nil {
@@ -140,12 +140,12 @@ func (s *DB) unlock() error {
 
 func (s *DB) openLocked() error {
 	fs, dir := s.Config.FS, s.Config.Dir
-	exists, err := FindFormat(fs, dir)
+	exists, err := FindFormat(s.Config)
 	if err != nil {
 		return err
 	}
 	if !exists {
-		if err := WriteFormat(fs, dir); err != nil {
+		if err := WriteFormat(fs, dir, s.Config.Format()); err != nil {
 			return fmt.Errorf("write format number of store %s: %w", dir, err)
 		}
 	}
@@ -195,7 +195,7 @@ func (s *DB) openComponents() (err error) {
 		}
 		return nil
 	}
-	if err := raiseFormat(fs, dir, checkSecret); err != nil {
+	if err := raiseFormat(fs, dir, s.Config.Format(), checkSecret); err != nil {
 		return err
 	}
 	opts := s.PebbleOptions()

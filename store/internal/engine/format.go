@@ -30,6 +30,8 @@ const (
 	// CheckFormat.
 	FormatNumber = 10
 	OldestFormat = 8
+	// segmentsFormat is the unreleased format that Config.Segments selects. It may still change without a migration.
+	segmentsFormat = 11
 )
 
 // FormatFile holds the format number. It is in the data directory, and is written before the databases are
@@ -39,10 +41,19 @@ const (
 	formatPrefix = "signpost-store "
 )
 
+// Format returns the number of the format in which Open writes the data directory.
+func (c Config) Format() int {
+	if c.Segments {
+		return segmentsFormat
+	}
+	return FormatNumber
+}
+
 // FindFormat checks the format number of a directory without writing anything. exists is false if the directory
 // does not contain a store yet.
-func FindFormat(fsys vfs.FS, dir string) (exists bool, err error) {
-	number, err := readFormat(fsys, dir)
+func FindFormat(cfg Config) (exists bool, err error) {
+	dir := cfg.Dir
+	number, err := readFormat(cfg.FS, dir)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 		return false, nil
@@ -51,7 +62,7 @@ func FindFormat(fsys vfs.FS, dir string) (exists bool, err error) {
 	case err != nil:
 		return false, fmt.Errorf("open store %s: %w", dir, err)
 	}
-	if err := CheckFormat(number); err != nil {
+	if err := CheckFormat(number); err != nil && number != cfg.Format() {
 		return true, fmt.Errorf("open store %s: %w", dir, err)
 	}
 	return true, nil
@@ -95,24 +106,24 @@ func readFormat(fsys vfs.FS, dir string) (int, error) {
 	return number, nil
 }
 
-// raiseFormat updates the format file to FormatNumber, so that older versions cannot open a directory that this version
+// raiseFormat updates the format file to the given number, so that older versions cannot open a directory that this version
 // is about to modify. The update prevents a rollback, so raiseFormat first calls checkFn. If the check fails, the file
 // is left unchanged.
-func raiseFormat(fsys vfs.FS, dir string, checkFn func() error) error {
+func raiseFormat(fsys vfs.FS, dir string, format int, checkFn func() error) error {
 	number, err := readFormat(fsys, dir)
-	if err != nil || number == FormatNumber {
+	if err != nil || number == format {
 		return err
 	}
 	if err := checkFn(); err != nil {
 		return err
 	}
-	return WriteFormat(fsys, dir)
+	return WriteFormat(fsys, dir, format)
 }
 
 // WriteFormat atomically writes the format file.
-func WriteFormat(fsys vfs.FS, dir string) error {
+func WriteFormat(fsys vfs.FS, dir string, format int) error {
 	tmp := fsys.PathJoin(dir, FormatFile+".tmp")
-	if err := database.WriteFile(fsys, tmp, []byte(formatPrefix+strconv.Itoa(FormatNumber)+"\n")); err != nil {
+	if err := database.WriteFile(fsys, tmp, []byte(formatPrefix+strconv.Itoa(format)+"\n")); err != nil {
 		return err
 	}
 	if err := fsys.Rename(tmp, fsys.PathJoin(dir, FormatFile)); err != nil {

@@ -78,7 +78,7 @@ func checkScratch(ctx context.Context, cfg engine.Config, fn func(Damage) error)
 // isStore reports whether a directory contains a store. It returns an error if the format file is missing from
 // a store, is corrupt, or specifies an unsupported format.
 func isStore(cfg engine.Config) (exists bool, err error) {
-	if exists, err = engine.FindFormat(cfg.FS, cfg.Dir); exists || err != nil {
+	if exists, err = engine.FindFormat(cfg); exists || err != nil {
 		return exists, err
 	}
 	if _, err = cfg.FS.Stat(cfg.FS.PathJoin(cfg.Dir, "rows")); err == nil {

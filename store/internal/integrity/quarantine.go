@@ -105,7 +105,7 @@ func quarantine(ctx context.Context, c engine.Config, q *Quarantined, found []Da
 	}
 	if has("format", false) {
 		// Write a new format file. It can use the current format number, which also covers data of older releases.
-		return false, errors.Join(setAside(engine.FormatFile, engine.FormatFile), engine.WriteFormat(c.FS, c.Dir))
+		return false, errors.Join(setAside(engine.FormatFile, engine.FormatFile), engine.WriteFormat(c.FS, c.Dir, c.Format()))
 	}
 	if has("rows", true) || has("postings", true) {
 		// Pebble can open a database without its options files, but fails if those files exist and are unreadable. Move

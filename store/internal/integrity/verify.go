@@ -6,12 +6,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/store/internal/database"
 	"github.com/signpost-index/signpost/store/internal/engine"
+	"github.com/signpost-index/signpost/store/internal/factlog"
 	"github.com/signpost-index/signpost/store/internal/records"
 	"github.com/signpost-index/signpost/store/internal/rows"
 	"github.com/signpost-index/signpost/store/internal/state"
@@ -22,6 +24,7 @@ import (
 type verifier struct {
 	s         *state.State
 	r         pebble.Reader
+	logs      *factlog.Checker
 	onProblem func(key []byte, err error) error
 
 	abortErr error // error from onProblem, or one that is not damage; it aborts the verification
@@ -34,7 +37,7 @@ type verifier struct {
 
 // VerifyRows calls onProblem for every row that is malformed or inconsistent, and for every unreadable key range.
 func VerifyRows(ctx context.Context, s *state.State, r pebble.Reader, onProblem func(key []byte, err error) error) error {
-	v := &verifier{s: s, r: r, onProblem: onProblem}
+	v := &verifier{s: s, r: r, logs: factlog.NewChecker(s, r), onProblem: onProblem}
 	t, _, err := engine.GetRow(r, []byte(rows.KeyTotals), rows.Decode[rows.Totals])
 	if err == nil { // a corrupt totals row is reported later, by the scan
 		v.lastPeer = t.LastPeer
@@ -99,6 +102,9 @@ func rowChecker[K, V any](
 
 // checkerFor returns the function that checks the rows of a prefix.
 func (v *verifier) checkerFor(prefix byte) func(k, value []byte) error {
+	if v.s.Config.Segments && slices.Contains(factlog.Prefixes, prefix) {
+		return v.logs.CheckRow
+	}
 	checks := map[byte]func(k, value []byte) error{
 		rows.PrefixAbove:         v.checkChainRow,
 		rows.PrefixPending:       v.checkChainRow,

@@ -113,10 +113,7 @@ func setGeneration(t *state.Tx, recID uint64, rec *rows.Record, gen rows.Generat
 // endGeneration removes a generation, which invalidates all of its postings. The caller must write the record.
 func endGeneration(t *state.Tx, recID uint64, rec *rows.Record, gen rows.Generation) error {
 	t.Totals.Postings -= min(gen.Postings, t.Totals.Postings)
-	t.Totals.Dead += gen.Postings
-	t.Dead = append(t.Dead, gen.ID)
-	t.CountRemoved()
-	if err := t.Set(rows.IDKey(rows.PrefixDead, gen.ID), binary.AppendUvarint(nil, gen.Postings)); err != nil {
+	if err := markDead(t, gen.ID, gen.Postings); err != nil {
 		return err
 	}
 	if gen.ID == recID {
@@ -131,6 +128,14 @@ func endGeneration(t *state.Tx, recID uint64, rec *rows.Record, gen rows.Generat
 		return err
 	}
 	return t.Delete(rows.GenerationKey(recID, gen.Publisher, gen.First))
+}
+
+// markDead lists a record ID as removed, so that its postings are reclaimed.
+func markDead(t *state.Tx, id, postings uint64) error {
+	t.Totals.Dead += postings
+	t.Dead = append(t.Dead, id)
+	t.CountRemoved()
+	return t.Set(rows.IDKey(rows.PrefixDead, id), binary.AppendUvarint(nil, postings))
 }
 
 // Generations calls fn for every generation (group of postings with one record ID) of a record. fn may call

@@ -91,7 +91,12 @@ func newRecord(t *state.Tx, rec *rows.Record, provider peer.ID, ctx []byte) (id 
 		return 0, err
 	}
 	rec.ContextID = ctx
-	return id, t.Set(t.State.KeySecret.RecordIDKey(rec.Provider, ctx), binary.AppendUvarint(nil, id))
+	return id, setRecordID(t, *rec, id)
+}
+
+// setRecordID writes the row that maps a record's provider and context ID to its ID.
+func setRecordID(t *state.Tx, rec rows.Record, id uint64) error {
+	return t.Set(t.State.KeySecret.RecordIDKey(rec.Provider, rec.ContextID), binary.AppendUvarint(nil, id))
 }
 
 // makeProviderNumber returns the peer number of a provider, and allocates a number if the provider has none.

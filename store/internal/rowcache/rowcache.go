@@ -30,6 +30,7 @@ import (
 var prefixes = []byte{
 	rows.PrefixAnnounced, rows.PrefixState, rows.PrefixLedger, rows.PrefixPending, rows.PrefixAbove,
 	rows.PrefixContext, rows.PrefixRecord, rows.PrefixProvider,
+	rows.PrefixEntry, rows.PrefixAd, rows.PrefixMembers, rows.PrefixSubject,
 }
 
 func isCached(key []byte) bool { return len(key) > 0 && bytes.IndexByte(prefixes, key[0]) >= 0 }

@@ -1,4 +1,4 @@
-package apply
+package records
 
 import (
 	"math/rand/v2"

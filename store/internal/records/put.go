@@ -1,14 +1,46 @@
-package apply
+package records
 
 import (
+	"cmp"
 	"encoding/binary"
 	"math/bits"
 	"sync"
 
+	"github.com/libp2p/go-libp2p/core/peer"
+	"github.com/multiformats/go-multihash"
+
 	"github.com/signpost-index/signpost/store/internal/postings"
+	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// putBuffer is scratch space for one call to Put. Buffers are pooled and shared by all writers.
+// PutPostings maps multihashes to a record ID, if the store accepts content from the publisher. It returns the number of distinct ones.
+func PutPostings(s *state.State, publisher peer.ID, id uint64, mhs []multihash.Multihash) (uint64, error) {
+	buf := putBuffers.Get().(*putBuffer)
+	defer buf.release()
+	buf.hs = s.Index.HashAll(buf.hs[:0], mhs)
+	hs := buf.dedupe()
+	err := s.Admit(publisher, 0, func() error { // the store may have frozen during hashing
+		err := s.LogPostings(id, hs)
+		return cmp.Or(s.Disk.Err(), err)
+	})
+	if err != nil {
+		return 0, err
+	}
+	s.Metrics.Puts.Add(float64(len(hs)))
+	return uint64(len(hs)), nil
+}
+
+// CheckMultihashes calls CheckMultihash for each element, and returns the first error.
+func CheckMultihashes(mhs []multihash.Multihash) error {
+	for _, mh := range mhs {
+		if err := CheckMultihash(mh); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// putBuffer is scratch space for one call to PutPostings. Buffers are pooled and shared by all writers.
 type putBuffer struct {
 	hs    []postings.Hash
 	table []uint32

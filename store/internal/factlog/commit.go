@@ -1,0 +1,141 @@
+package factlog
+
+import (
+	"bytes"
+	"slices"
+
+	"github.com/ipfs/go-cid"
+
+	"github.com/signpost-index/signpost/store/internal/records"
+	"github.com/signpost-index/signpost/store/internal/rows"
+)
+
+// Flush brings the queues up to date with the transaction's changes.
+func (t *Tx) Flush() {
+	for i := 0; i < len(t.contexts.all); i++ { // the list can grow
+		c := t.contexts.all[i]
+		t.moved += c.settle(t.StepSize() - t.moved)
+		if newest := c.Outdated(); !newest.IsZero() {
+			t.Ad(newest) // it is queued if its body is missing
+		}
+	}
+	for _, a := range t.ads.all {
+		t.requeue(a)
+	}
+}
+
+// commit derives the queues and the dirty contexts from the transaction's changes, and writes the rows that differ from those on disk.
+func (t *Tx) commit() error {
+	t.Flush()
+	for _, c := range t.contexts.all {
+		t.markDirty(c)
+	}
+	trimmer := trimmer{t: t}
+	for _, a := range t.ads.all {
+		trimmer.trim(a)
+		t.writeAd(a)
+	}
+	for _, c := range t.contexts.all {
+		key := rows.ContextRowKey(rows.PrefixMembers, t.log.number, c.Key)
+		t.writeRow(key, c.stored, &c.row, c.row != rows.ContextIndex{})
+	}
+	for _, e := range t.entries.all {
+		t.writeRow(rows.EntryKey(t.log.number, e.local), e.stored, &e.LogEntry, !e.deleted)
+	}
+	t.checkChanges()
+	t.writeSummary()
+	return t.err
+}
+
+func (t *Tx) markDirty(c *Context) {
+	dirty := c.NeedsWork()
+	if dirty == c.row.Dirty {
+		return
+	}
+	c.row.Dirty = dirty
+	adjust(&t.Head.Dirty, dirty)
+	t.Fail(t.Rows.SetOrDelete(rows.ContextRowKey(rows.PrefixDirty, t.log.number, c.Key), dirty, nil))
+}
+
+func (t *Tx) writeAd(a *Ad) {
+	w := &a.row
+	w.Refill = w.Refill && a.isWanted()
+	if w.Queue != rows.Unstored {
+		t.discardUpload(w)
+	}
+	if w.Link.IsZero() {
+		w.LinkCID = cid.Undef
+	}
+	w.Entries = w.Entries[:0]
+	for _, e := range a.entries {
+		w.Entries = append(w.Entries, e.local)
+	}
+	t.writeRow(rows.AdKey(t.log.number, a.ID), a.stored, w, len(w.Entries) > 0 || !w.Link.IsZero())
+}
+
+// discardUpload ends an unfinished attempt to store an addition. The postings of a refill stay, because they belong to an item.
+func (t *Tx) discardUpload(w *rows.AdIndex) {
+	if w.Upload.Record != 0 && !w.Upload.IsRefill {
+		t.Fail(records.DiscardPostings(t.Rows, w.Upload.Record, w.Upload.Multihashes))
+	}
+	w.Upload = rows.Upload{}
+}
+
+// writeRow makes a row exist or not, unless stored shows that it is already as it should be.
+func (t *Tx) writeRow(key, stored []byte, w rows.Row, exists bool) {
+	if !exists {
+		if stored != nil {
+			t.Fail(t.Rows.Delete(key))
+		}
+		return
+	}
+	if value := rows.Encode(w); !bytes.Equal(value, stored) {
+		t.Fail(t.Rows.Set(key, value))
+	}
+}
+
+// writeSummary writes the head and the changed segments, and updates their copies in memory once the transaction is committed.
+func (t *Tx) writeSummary() {
+	l := t.log
+	if t.Head != l.head {
+		t.Fail(t.Rows.Set(rows.LogKey(rows.PrefixHead, l.number), rows.Encode(&t.Head)))
+	}
+	isBehind := t.Head.Purging
+	for number, s := range t.segments {
+		if s == nil {
+			t.Fail(t.Rows.Delete(rows.SegmentKey(l.number, number)))
+			continue
+		}
+		t.Fail(t.Rows.Set(rows.SegmentKey(l.number, number), rows.Encode(s)))
+		isBehind = isBehind || s.Applied < s.Length
+	}
+	if t.Head == (rows.LogHead{}) {
+		return // the publisher still has no log
+	}
+	if !slices.Contains(t.Rows.Peers, t.publisher) {
+		t.Rows.Peers = append(t.Rows.Peers, t.publisher)
+	}
+	t.Rows.After(func() { t.publish(isBehind) })
+}
+
+// publish updates the in-memory state. isBehind is true if the transaction has left work for the upkeep.
+func (t *Tx) publish(isBehind bool) {
+	l, c := t.log, t.store
+	l.head, l.clock, l.open = t.Head, t.clock, t.open
+	for number, s := range t.segments {
+		if s != nil {
+			l.setSegment(number, *s)
+			continue
+		}
+		delete(l.numbers, l.segments[number].ID)
+		delete(l.segments, number)
+	}
+	c.logs[t.publisher] = l
+	switch {
+	case isBehind:
+		c.behind[t.publisher] = true
+		c.Upkeep.Soon()
+	case c.behind[t.publisher] && !l.needsUpkeep():
+		delete(c.behind, t.publisher)
+	}
+}

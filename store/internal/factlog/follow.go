@@ -1,0 +1,113 @@
+package factlog
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/signpost-index/signpost/internal/content/facts"
+	"github.com/signpost-index/signpost/internal/content/segment"
+	"github.com/signpost-index/signpost/store/internal/engine"
+	"github.com/signpost-index/signpost/store/internal/rows"
+)
+
+// EntriesBeyond returns the first entries of a publisher's log that are not among the given names, at most limit of them. They are in
+// the order of their times, so a log that gets a prefix of them still has all that the writer of each of its entries knew.
+//
+// It returns only durable entries. Their numbers skip those of obsolete entries. If the last entry of a segment is obsolete, an entry with
+// the op facts.Obsolete takes its place, so that the recipient learns the segment's length.
+func (c *Store) EntriesBeyond(publisher peer.ID, have segment.Lengths, limit int) (entries []facts.Entry, err error) {
+	err = c.ViewDurable(publisher, func(t *Tx) {
+		for _, number := range t.segmentNumbers() {
+			entries = append(entries, t.tail(number, have, limit)...)
+			slices.SortFunc(entries, func(a, b facts.Entry) int { return a.Compare(&b) })
+			entries = entries[:min(limit, len(entries))]
+		}
+	})
+	if err != nil {
+		return nil, err
+	}
+	return entries, nil
+}
+
+// tail returns the first entries of a segment that are not among the given names: all of them, or at least limit.
+func (t *Tx) tail(number uint32, have segment.Lengths, limit int) (tail []facts.Entry) {
+	s := t.segment(number)
+	sent := have[s.ID]
+	if t.isVoid(s.ID) {
+		return nil
+	}
+	for after := sent; after < s.Length && len(tail) < limit && !t.Failed(); {
+		page := t.entriesAfter(rows.LogName{Segment: number, N: after}, number+1, limit)
+		after = s.Length
+		if len(page) == limit {
+			after = page[limit-1].local.N
+		}
+		for _, e := range page {
+			isAboutVoidItem := !e.Target.IsZero() && t.isVoid(e.Item.Segment)
+			if e.StandIn || isAboutVoidItem {
+				continue
+			}
+			if e.Op == facts.Read && !e.Previous.IsZero() && !e.PreviousCID.Defined() {
+				e.PreviousCID = t.loadAd(e.Previous).CID() // the recipient may have to continue the walk
+			}
+			tail, sent = append(tail, e.Entry), e.local.N
+		}
+		t.entries = cache[rows.LogName, *entry]{}
+	}
+	if len(tail) < limit && sent < s.Length {
+		tail = append(tail, facts.Entry{Name: segment.Name{Segment: s.ID, N: s.Length}, Time: s.LastTime, Op: facts.Obsolete})
+	}
+	return tail
+}
+
+// Follow adds entries that another owner's EntriesBeyond has returned for this store's Lengths. It ignores those that the log already has,
+// and those of void segments. The store does not get the postings of their items.
+func (c *Store) Follow(publisher peer.ID, entries []facts.Entry) (engine.Seq, error) {
+	return c.Update("follow the log of", publisher, func(t *Tx) error {
+		if t.Head.Purging {
+			return ErrBusy
+		}
+		for i := range entries {
+			e := entries[i]
+			if err := checkEntry(&e); err != nil {
+				return fmt.Errorf("entry %s: %w", e.Name, err)
+			}
+			if t.isVoid(e.Name.Segment) {
+				continue
+			}
+			if number := t.numberOf(e.Name.Segment); e.Name.N > t.segment(number).Length {
+				t.append(number, rows.LogEntry{Entry: e})
+			}
+		}
+		return nil
+	})
+}
+
+// checkEntry returns rows.ErrInvalid unless an entry has the fields that its op requires, and they fit in a row.
+func checkEntry(e *facts.Entry) error {
+	isComplete := e.Op < facts.NumOps && !e.Name.IsZero() && e.Time >= e.Name.Segment.Born
+	switch e.Op {
+	case facts.Read, facts.Stored:
+		isComplete = isComplete && !e.Ad.IsZero() && e.Ad != e.Previous && e.Position.Seen > 0
+	case facts.Waived, facts.Requeued, facts.Inherited:
+		isComplete = isComplete && !e.Ad.IsZero()
+	case facts.Killed:
+		isComplete = isComplete && !e.Item.IsZero()
+	case facts.Adopted:
+		isComplete = isComplete && !e.Item.IsZero() && !e.Ad.IsZero()
+	case facts.Registered:
+		isComplete = isComplete && e.Provider != nil
+	case facts.Extended:
+		isComplete = isComplete && e.Extension != nil
+	}
+	if !isComplete {
+		return fmt.Errorf("a field of %s is missing: %w", e.Op, rows.ErrInvalid)
+	}
+	decoded := rows.LogEntry{Entry: facts.Entry{Name: e.Name}}
+	if err := rows.DecodeLogEntry(&decoded, rows.Encode(&rows.LogEntry{Entry: *e})); err != nil {
+		return fmt.Errorf("a field of %s exceeds its limit: %w", e.Op, rows.ErrInvalid)
+	}
+	return nil
+}

@@ -1,0 +1,256 @@
+package factlog
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/signpost-index/signpost/internal/content/facts"
+	"github.com/signpost-index/signpost/internal/content/segment"
+	"github.com/signpost-index/signpost/store/internal/engine"
+	"github.com/signpost-index/signpost/store/internal/rows"
+	"github.com/signpost-index/signpost/store/internal/state"
+)
+
+// ErrBusy means that a log cannot accept entries yet, because it is deleting the segments that Forget has voided.
+var ErrBusy = errors.New("the publisher's log is being deleted")
+
+// Store has the logs of all publishers. It is safe for concurrent use.
+type Store struct {
+	s *state.State
+	// Upkeep must be passed to the engine, which runs it in the background. It finishes what Forget and a late Reset have begun.
+	Upkeep *engine.Task
+
+	// These maps and their values are written with both the transaction lock and the view lock held, so either suffices to read them.
+	logs   map[peer.ID]*log
+	behind map[peer.ID]bool // the logs that need upkeep
+}
+
+// log is the in-memory state of one publisher's log.
+type log struct {
+	number   uint32 // the publisher's peer number
+	head     rows.LogHead
+	segments map[uint32]rows.Segment
+	numbers  map[segment.ID]uint32
+	clock    segment.Time
+	open     uint32 // the segment that this process is writing, or 0
+}
+
+func newLog(number uint32) *log {
+	return &log{number: number, segments: make(map[uint32]rows.Segment), numbers: make(map[segment.ID]uint32)}
+}
+
+func (l *log) setSegment(number uint32, s rows.Segment) {
+	l.segments[number] = s
+	l.numbers[s.ID] = number
+	l.clock = max(l.clock, s.ID.Born, s.LastTime)
+}
+
+func (l *log) needsUpkeep() bool {
+	for _, s := range l.segments {
+		if s.Applied < s.Length {
+			return true
+		}
+	}
+	return l.head.Purging
+}
+
+// New returns the logs of a store that is not open yet.
+func New(s *state.State) *Store {
+	c := &Store{s: s}
+	c.Upkeep = engine.NewTask("cannot update the tables of a publisher's log; will retry", c.upkeep)
+	return c
+}
+
+// State returns the state of the layers below.
+func (c *Store) State() *state.State { return c.s }
+
+// Load reads the summaries of all logs. It must be called whenever the engine has opened the databases, and thereby seals all segments.
+func (c *Store) Load() error {
+	logs := make(map[peer.ID]*log)
+	err := engine.ScanPrefix(c.s.Rows, []byte{rows.PrefixHead}, func(k, _ []byte) error {
+		key, err := rows.ParseLogKey(k)
+		if err != nil {
+			return err
+		}
+		publisher, err := c.s.Peers.Name(c.s.Rows, key.Publisher)
+		if err != nil {
+			return err
+		}
+		logs[publisher], err = loadLog(c.s.Rows, key.Publisher)
+		return err
+	})
+	if err != nil {
+		return fmt.Errorf("load the publishers' logs: %w", err)
+	}
+	return c.s.WriteView(func() error {
+		c.logs, c.behind = logs, make(map[peer.ID]bool)
+		for publisher, l := range logs {
+			if l.needsUpkeep() {
+				c.behind[publisher] = true
+			}
+		}
+		return nil
+	})
+}
+
+func loadLog(r engine.Reader, number uint32) (*log, error) {
+	head, found, err := engine.GetRow(r, rows.LogKey(rows.PrefixHead, number), rows.Decode[rows.LogHead])
+	if err != nil {
+		return nil, err
+	}
+	if !found {
+		return nil, fmt.Errorf("the log of peer number %d has no head: %w", number, rows.ErrCorrupt)
+	}
+	l := newLog(number)
+	l.head, l.clock = head, head.Forgotten
+	return l, engine.ScanPrefix(r, rows.LogKey(rows.PrefixSegment, number), func(k, v []byte) error {
+		key, keyErr := rows.ParseLogKey(k)
+		s, err := rows.Decode[rows.Segment](v)
+		l.setSegment(key.Name.Segment, s)
+		return errors.Join(keyErr, err)
+	})
+}
+
+// Publishers returns the publishers that have a log, in ascending order.
+func (c *Store) Publishers() (publishers []peer.ID) {
+	c.s.ReadView(func() { publishers = slices.Sorted(maps.Keys(c.logs)) })
+	return publishers
+}
+
+// Head returns the summary of a publisher's log, which is the zero value if there is none.
+func (c *Store) Head(publisher peer.ID) (head rows.LogHead) {
+	c.s.ReadView(func() {
+		if l := c.logs[publisher]; l != nil {
+			head = l.head
+		}
+	})
+	return head
+}
+
+// Select returns the publishers whose log's summary matches. match must be quick, and must not call the store.
+func (c *Store) Select(match func(*rows.LogHead) bool) (publishers []peer.ID) {
+	c.s.ReadView(func() {
+		for publisher, l := range c.logs {
+			if match(&l.head) {
+				publishers = append(publishers, publisher)
+			}
+		}
+	})
+	return publishers
+}
+
+// PublishersOf returns the publishers whose logs know an advertisement, or have a link to it. The caller must have entered the store.
+func (c *Store) PublishersOf(ad facts.AdID) (publishers []peer.ID, err error) {
+	err = engine.ScanPrefix(c.s.Rows, rows.AdPrefix(ad), func(k, _ []byte) error {
+		key, err := rows.ParseLogKey(k)
+		if err != nil {
+			return err
+		}
+		publisher, err := c.s.Peers.Name(c.s.Rows, key.Publisher)
+		publishers = append(publishers, publisher)
+		if err == nil && len(publishers) == maxPublishersOfAd {
+			return engine.ErrStop
+		}
+		return err
+	})
+	return publishers, err
+}
+
+// maxPublishersOfAd limits the result of PublishersOf, because any publisher can link to any advertisement. It has those that the store
+// has known longest.
+const maxPublishersOfAd = 16
+
+// Segments returns the segments of a publisher's log, oldest first.
+func (c *Store) Segments(publisher peer.ID) (segments []rows.Segment) {
+	c.s.ReadView(func() {
+		if l := c.logs[publisher]; l != nil {
+			segments = slices.Collect(maps.Values(l.segments))
+		}
+	})
+	slices.SortFunc(segments, func(a, b rows.Segment) int { return a.ID.Compare(b.ID) })
+	return segments
+}
+
+// Lengths returns the names that a publisher's log has.
+func (c *Store) Lengths(publisher peer.ID) segment.Lengths {
+	lengths := make(segment.Lengths)
+	for _, s := range c.Segments(publisher) {
+		if s.Length > 0 {
+			lengths[s.ID] = s.Length
+		}
+	}
+	return lengths
+}
+
+// Update runs fn as a transaction on a publisher's log. If it returns an error, nothing has changed. operation names it in that error.
+func (c *Store) Update(operation string, publisher peer.ID, fn func(*Tx) error) (engine.Seq, error) {
+	if err := rows.CheckPeer("publisher", publisher); err != nil {
+		return 0, err
+	}
+	return c.s.ChangeSeq(operation, publisher, func(st *state.Tx) error { return c.UpdateIn(st, publisher, fn) })
+}
+
+// UpdateIn is like Update, as part of a larger transaction. That transaction may call it only once for each publisher.
+func (c *Store) UpdateIn(st *state.Tx, publisher peer.ID, fn func(*Tx) error) error {
+	l := c.logs[publisher]
+	if l == nil {
+		number, err := st.MakeNumber(publisher)
+		if err != nil {
+			return err
+		}
+		l = newLog(number)
+	}
+	t := c.newTx(st.Batch, publisher, l)
+	t.Rows, t.readOnly = st, false
+	if err := fn(t); err != nil || t.err != nil {
+		return errors.Join(t.err, err)
+	}
+	return t.commit()
+}
+
+// View runs fn as a transaction that only reads a publisher's log.
+func (c *Store) View(operation string, publisher peer.ID, fn func(*Tx) error) error {
+	if err := c.s.Enter(); err != nil {
+		return err
+	}
+	defer c.s.Exit()
+	return engine.Named(operation, publisher, c.s.Read(func(st *state.Tx) error {
+		l := c.logs[publisher]
+		if l == nil {
+			l = newLog(0) // no row has that number
+		}
+		t := c.newTx(st.Batch, publisher, l)
+		t.Rows = st
+		err := fn(t)
+		return errors.Join(t.err, err)
+	}))
+}
+
+// ViewDurable is like View, for the state that would survive a power loss. It does not call fn if that state has no log, or one that is
+// being deleted.
+func (c *Store) ViewDurable(publisher peer.ID, fn func(*Tx)) error {
+	if err := c.s.Enter(); err != nil {
+		return err
+	}
+	defer c.s.Exit()
+	return engine.Named("read the log of", publisher, c.s.Syncer.Read(func(r engine.Reader) error {
+		number, known, err := engine.GetRow(r, rows.PeerKey(rows.PrefixNumber, publisher), rows.Decode[rows.Number])
+		if err == nil && known {
+			known, err = engine.Has(r, rows.LogKey(rows.PrefixHead, uint32(number)))
+		}
+		if err != nil || !known {
+			return err
+		}
+		l, err := loadLog(r, uint32(number))
+		if err != nil || l.head.Purging {
+			return err
+		}
+		t := c.newTx(r, publisher, l)
+		fn(t)
+		return t.err
+	}))
+}

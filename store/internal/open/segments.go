@@ -1,0 +1,41 @@
+package open
+
+import (
+	"context"
+	"time"
+
+	"github.com/signpost-index/signpost/store/internal/engine"
+	"github.com/signpost-index/signpost/store/internal/factlog"
+	"github.com/signpost-index/signpost/store/internal/reconcile"
+	"github.com/signpost-index/signpost/store/internal/records"
+	"github.com/signpost-index/signpost/store/internal/state"
+)
+
+// Segments is like Store, for the format in which each publisher has a log of facts. It sets cfg.Segments.
+func Segments(cfg engine.Config) (*state.State, *reconcile.Reader, error) {
+	start := time.Now()
+	cfg.Segments = true
+	s := state.New(engine.New(cfg))
+	s.Reclaims = engine.NewTask("cannot reclaim the space of removed records; will retry",
+		func(ctx context.Context) error { return records.ReclaimRemoved(ctx, s) })
+	logs := factlog.New(s)
+	reader := reconcile.New(logs)
+	load := func() error {
+		if err := s.Load(); err != nil {
+			return err
+		}
+		if err := logs.Load(); err != nil {
+			return err
+		}
+		reader.Load()
+		return nil
+	}
+	if err := s.Open(load, s.Reclaims, logs.Upkeep, reader.Task); err != nil {
+		return nil, nil, err
+	}
+	t := s.CurrentCounts()
+	s.Config.Logger.Info("opened store", "dir", s.Config.Dir, "publishers", len(logs.Publishers()),
+		"records", t.Records, "mhs", t.Postings, "bytes", s.Bytes(),
+		"frozen", s.Frozen.Load(), "elapsed", time.Since(start))
+	return s, reader, nil
+}

@@ -1,0 +1,114 @@
+package reconcile
+
+import (
+	"cmp"
+	"errors"
+
+	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/signpost-index/signpost/internal/content/facts"
+	"github.com/signpost-index/signpost/store/internal/engine"
+	"github.com/signpost-index/signpost/store/internal/factlog"
+	"github.com/signpost-index/signpost/store/internal/records"
+)
+
+// An echo repeats the effect of a removal or an update in a log in which no walk has read it. It is a Read entry with a synthetic ID and
+// no link. It therefore ends no walk, while the ordinary rules kill the items below it, correct the metadata, and keep older additions
+// from being stored again. A Reset voids it like any other Read entry.
+
+// findEchoes notes the other publishers that have content in the context of an advertisement, if that is its context's newest one.
+func (t *tx) findEchoes(a *factlog.Ad, ad *Advertisement) {
+	if ad.Kind != facts.Removal && ad.Kind != facts.Update {
+		return
+	}
+	c := t.Context(a.Context)
+	if newest := c.Newest(); newest != a.ID && (!newest.IsZero() || c.Removal() != a.Position) {
+		return
+	}
+	id, rec, err := records.Record(t.Rows, ad.Provider, ad.ContextID)
+	t.Fail(err)
+	publishers, err := records.PublishersOf(t.Rows, id, rec)
+	t.Fail(err)
+	for _, publisher := range publishers {
+		if publisher == t.Publisher() {
+			continue
+		}
+		if t.echoes == nil {
+			t.echoes = make(map[peer.ID][]*Advertisement)
+		}
+		t.echoes[publisher] = append(t.echoes[publisher], ad)
+	}
+}
+
+// sendEchoes writes the echoes that findEchoes has noted. They are newer than everything in the other logs.
+func (t *tx) sendEchoes() error {
+	for publisher, ads := range t.echoes {
+		err := t.r.updateIn(t.Rows, publisher, func(other *tx) error {
+			at := facts.Position{Seen: other.Tick()}
+			for _, ad := range ads {
+				if !other.Ad(other.id(ad.CID)).EndsWalk() { // otherwise both publishers serve it, and that chain says what follows it
+					other.echo(ad, at)
+				}
+				at = at.Previous()
+			}
+			return nil
+		})
+		if err != nil && !errors.Is(err, factlog.ErrBusy) { // a busy log is being deleted
+			return err
+		}
+	}
+	return nil
+}
+
+// echo writes the echo of a removal, an update or the metadata of an addition, if that would change any item.
+func (t *tx) echo(ad *Advertisement, at facts.Position) {
+	c := t.Context(t.contextKey(&ad.Body))
+	if c.Items() == 0 && c.Newest().IsZero() || c.IsRemoved(at) {
+		return
+	}
+	e := facts.Entry{Op: facts.Read, Ad: t.id(ad.CID).Synthetic(), Kind: facts.Removal, Context: c.Key, Position: at}
+	if ad.Kind != facts.Removal {
+		if newest := c.Newest(); !newest.IsZero() && at.Before(t.Ad(newest).Position) {
+			return
+		}
+		e.Kind, e.Body = facts.Update, metadataOf(&ad.Body)
+	}
+	if !t.Ad(e.Ad).Read {
+		t.Write(e)
+	}
+}
+
+// Skim applies consecutive advertisements to the existing content and providers, without recording them. It is for a store that has no
+// room for its log to grow. Ordinary walks read the same advertisements when there is room again.
+//
+// from is the position of the first advertisement: the result of the preceding call, that of a stopped walk, or zero for a new head. Skim
+// is idempotent, so the caller can start over if it loses its place.
+func (r *Reader) Skim(publisher peer.ID, from facts.Position, ads []Advertisement) (next facts.Position, err error) {
+	err = r.update("skim advertisements of", publisher, func(t *tx) error {
+		next = cmp.Or(from, facts.Position{Seen: t.Tick()})
+		if next.Seen <= t.Head.Reset {
+			return engine.ErrConflict
+		}
+		registry := newRegistry(t)
+		for i := range ads {
+			ad := &ads[i]
+			id := t.id(ad.CID).Synthetic()
+			if echo := t.Ad(id); echo.Read && echo.Position.Before(next) {
+				next = echo.Position // what an earlier skim has found older than this echo must not overtake it
+			}
+			if ad.Kind != facts.Unverified && ad.check() == nil && t.Registration(ad.Provider) != nil {
+				if ad.Kind.HasContext() {
+					t.echo(ad, next)
+				}
+				if ad.Kind == facts.Removal {
+					t.offerExtension(ad, facts.Origin{Ad: id, Position: next})
+				}
+				registry.offerAddrs(ad, facts.Origin{Ad: id, Position: next})
+			}
+			next = next.Previous()
+		}
+		registry.write()
+		return nil
+	})
+	return next, err
+}

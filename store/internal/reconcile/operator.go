@@ -1,0 +1,235 @@
+package reconcile
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/ipfs/go-cid"
+	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/signpost-index/signpost/internal/content/facts"
+	"github.com/signpost-index/signpost/store/internal/factlog"
+	"github.com/signpost-index/signpost/store/internal/records"
+	"github.com/signpost-index/signpost/store/internal/rows"
+	"github.com/signpost-index/signpost/store/internal/state"
+)
+
+// ErrNotWaived is returned by Requeue for an advertisement that has been neither rejected nor excluded.
+var ErrNotWaived = errors.New("the advertisement is neither rejected nor excluded")
+
+// waive writes a waiver, unless the advertisement has one. If no walk has read the advertisement, walks end there from now on.
+func (t *tx) waive(a *factlog.Ad, outcome facts.Outcome, reason string) {
+	t.finish(a)
+	if a.Waiver == nil || !a.EndsWalk() {
+		t.Write(facts.Entry{
+			Op: facts.Waived, Ad: a.ID, Outcome: outcome, Reason: rows.CutReason(reason), EndsWalk: !a.Read, CID: a.CID(),
+		})
+	}
+}
+
+// Reject gives up an addition that is waiting to be stored, or an advertisement at which a walk has stopped. It returns ErrNotWanted for
+// any other. If the addition was only to refill its item, it keeps that item and its outcome, and kept is true.
+func (r *Reader) Reject(publisher peer.ID, ad cid.Cid, reason string) (kept bool, err error) {
+	err = r.update("reject an advertisement of", publisher, func(t *tx) error {
+		a := t.Ad(t.id(ad))
+		if queue := t.QueueOf(a); queue != rows.Unstored && queue != rows.Unread {
+			return ErrNotWanted
+		}
+		outcome, _ := t.outcomeOf(a)
+		kept = a.Refilling() && outcome == facts.Applied
+		a.SetRefilling(false)
+		t.finish(a)
+		if !kept {
+			t.waive(a, facts.Rejected, reason)
+			r.countOutcome(t, facts.Rejected)
+		}
+		return nil
+	})
+	return kept, err
+}
+
+// Exclude makes walks end at an advertisement, and gives up the work that is waiting at or below it. It implements depth limits.
+func (r *Reader) Exclude(publisher peer.ID, ad cid.Cid) error {
+	if err := rows.CheckCID("advertisement", ad); err != nil {
+		return err
+	}
+	for more := true; more; {
+		err := r.update("exclude advertisements of", publisher, func(t *tx) error {
+			more = t.exclude(ad)
+			return nil
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (t *tx) exclude(ad cid.Cid) (more bool) {
+	top := t.Ad(t.id(ad))
+	if !top.EndsWalk() {
+		t.Write(facts.Entry{Op: facts.Waived, Ad: top.ID, Outcome: facts.Excluded, EndsWalk: true, CID: ad})
+	}
+	limit := t.placeOf(ad)
+	if limit.IsZero() { // no walk has come here, so the whole log is older
+		t.Head.Reading.Newest, t.Head.Reading.NeedsHead = ad, false
+		limit.Seen = t.Tick()
+	}
+	for _, queue := range []rows.Queue{rows.Unread, rows.Unstored} {
+		page := t.Queue(queue, factlog.Page{Limit: t.StepSize()})
+		for i, a := range page {
+			if limit.Before(t.placeOf(a.CID())) {
+				break
+			}
+			a.SetRefilling(false)
+			if t.QueueOf(a) == queue {
+				t.waive(a, facts.Excluded, "")
+			}
+			more = more || i == t.StepSize()-1
+		}
+	}
+	if !more && !limit.Before(t.placeOf(t.Head.Reading.Checkpoint)) {
+		t.setCheckpoint(ad, limit)
+	}
+	t.mayAdvance = true
+	return more
+}
+
+// Requeue cancels the waiver of an advertisement, so that it is fetched again.
+func (r *Reader) Requeue(publisher peer.ID, ad cid.Cid) error {
+	return r.update("requeue an advertisement of", publisher, func(t *tx) error {
+		a := t.Ad(t.id(ad))
+		if outcome, _ := t.outcomeOf(a); outcome != facts.Rejected && outcome != facts.Excluded {
+			return ErrNotWaived
+		}
+		t.requeue(a, ad)
+		return nil
+	})
+}
+
+func (t *tx) requeue(a *factlog.Ad, ad cid.Cid) {
+	t.Write(facts.Entry{Op: facts.Requeued, Ad: a.ID, CID: ad})
+	// Only a walk can tell whether a removal follows an unread advertisement, and the log lacks the removals of an inherited chain.
+	if !a.Read && (a.Link().IsZero() || a.EndsWalk()) && (!t.Head.Reading.NeedsHead || t.Head.Reset == 0) {
+		t.readAgain()
+	}
+}
+
+// Resync makes the reader read a publisher's chain again. It cancels all waivers, and undoes the removals of abandoned branches. If refill
+// is true, the multihashes of the existing items are fetched again as well. Lookups find those items throughout.
+func (r *Reader) Resync(publisher peer.ID, refill bool) error {
+	return r.update("resync", publisher, func(t *tx) error {
+		t.Write(facts.Entry{Op: facts.Reset})
+		t.Head.Refill = refill
+		return nil
+	})
+}
+
+// Readmit requeues the rejected advertisements whose reason matches, and returns their number. It is for a change of the policy, and reads
+// the whole log.
+func (r *Reader) Readmit(ctx context.Context, publisher peer.ID, match func(reason string) bool) (requeued int, err error) {
+	for after, more := (rows.LogName{}), true; more; {
+		err := r.update("readmit advertisements of", publisher, func(t *tx) error {
+			var waived []*factlog.Ad
+			waived, after, more = t.WaivedAfter(after)
+			for _, a := range waived {
+				if outcome, reason := t.outcomeOf(a); outcome == facts.Rejected && match(reason) {
+					requeued++
+					t.requeue(a, a.CID())
+				}
+			}
+			return ctx.Err()
+		})
+		if err != nil {
+			return requeued, err
+		}
+	}
+	return requeued, nil
+}
+
+// Forget deletes a publisher's log and all of its content, so that it is new if it returns. It waits until that is done.
+func (r *Reader) Forget(ctx context.Context, publisher peer.ID) error {
+	_, err := r.Logs.Update("forget", publisher, func(t *factlog.Tx) error {
+		if t.Head.LastSegment > 0 {
+			t.Forget(t.Tick())
+		}
+		return nil
+	})
+	for err == nil && r.Logs.Head(publisher).Purging {
+		_, err = r.Logs.Update("delete the log of", publisher, func(t *factlog.Tx) error {
+			t.CatchUp()
+			return ctx.Err()
+		})
+	}
+	return err
+}
+
+// DeleteProvider kills all of a provider's items and waives their advertisements, so that only a resync brings them back. It takes time in
+// proportion to their number. Advertisements that are stored later create new items.
+func (r *Reader) DeleteProvider(ctx context.Context, provider peer.ID) error {
+	for from, more := []byte(nil), true; more; {
+		_, err := r.s.ChangeSeq("delete the content of", provider, func(st *state.Tx) error {
+			contextIDs, next, err := records.ContextsOf(st, provider, from, dirtyContextsPerStep)
+			if err != nil {
+				return err
+			}
+			done, err := r.deleteContexts(st, provider, contextIDs)
+			if done {
+				from, more = next, next != nil
+			}
+			return errors.Join(err, ctx.Err())
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// deleteContexts takes one step in deleting the items of some contexts, and reports whether that was the last.
+func (r *Reader) deleteContexts(st *state.Tx, provider peer.ID, contextIDs [][]byte) (done bool, err error) {
+	contexts := make(map[peer.ID][]facts.ContextKey)
+	for _, contextID := range contextIDs {
+		id, rec, err := records.Record(st, provider, contextID)
+		if err != nil {
+			return false, err
+		}
+		publishers, err := records.PublishersOf(st, id, rec)
+		if err != nil {
+			return false, err
+		}
+		for _, publisher := range publishers {
+			contexts[publisher] = append(contexts[publisher], r.s.KeySecret.ContextKey(provider, contextID))
+		}
+	}
+	done = true
+	for publisher, keys := range contexts {
+		err := r.updateIn(st, publisher, func(t *tx) error {
+			done = t.deleteItems(keys) && done
+			return nil
+		})
+		if err != nil {
+			return false, fmt.Errorf("publisher %s: %w", publisher, err)
+		}
+	}
+	return done, nil
+}
+
+func (t *tx) deleteItems(contexts []facts.ContextKey) (done bool) {
+	budget := t.StepSize()
+	for _, key := range contexts {
+		for c := t.Context(key); c.Items() > 0 && !t.Failed(); budget-- {
+			if budget == 0 {
+				return false
+			}
+			item, ad := c.OldestItem()
+			if !ad.IsSynthetic() {
+				t.Write(facts.Entry{Op: facts.Waived, Ad: ad, Outcome: facts.Deleted})
+			}
+			t.Ad(ad).SetRefilling(false)
+			t.Write(facts.Entry{Op: facts.Killed, Item: item})
+		}
+	}
+	return true
+}

@@ -1,0 +1,250 @@
+package rows
+
+import (
+	"cmp"
+	"time"
+
+	"github.com/ipfs/go-cid"
+
+	"github.com/signpost-index/signpost/internal/content/facts"
+	"github.com/signpost-index/signpost/internal/content/segment"
+)
+
+// Queue is a kind of work that an advertisement can need. The values are stored.
+type Queue uint8
+
+const (
+	// NotQueued means that the advertisement needs no work.
+	NotQueued Queue = iota
+	// Misplaced has the advertisements that are not below one of their successors.
+	Misplaced
+	// Unread has the advertisements that are to be fetched: those at which walks have stopped, those that are to be verified again, and
+	// those whose payload has been dropped but is needed after all.
+	Unread
+	// Unstored has the additions whose multihashes are to be fetched.
+	Unstored
+	// Duplicated has the additions with more than one item.
+	Duplicated
+
+	// NumQueues is the number of valid values.
+	NumQueues
+)
+
+// LogHead is the row that summarizes a publisher's log.
+type LogHead struct {
+	// Forgotten voids the segments that were born until then. Purging is true until their rows are deleted, which continues after the
+	// entry Purged.
+	Forgotten segment.Time
+	Purging   bool
+	Purged    LogName
+
+	Reset       segment.Time // the time of the newest Reset entry
+	Cancelled   segment.Time // the time of the newest Reset entry that cancels waivers
+	Inherited   facts.AdID   // the advertisement of the Inherited entry with IsCheckpoint; see also IsConverted
+	IsConverted bool         // the log has Inherited entries or migrated items
+	// Refill is true if the items of this store are to be fetched again when their advertisements are read after a Reset.
+	Refill bool
+
+	LastSegment uint32            // the highest segment number so far
+	Queued      [NumQueues]uint64 // the lengths of the queues
+	Dirty       uint64            // the number of rows under PrefixDirty
+	Ads         uint64            // the number of advertisements that have been read since the last Reset
+
+	Reading Reading
+}
+
+// Reading is how far this store has come as the reader of a chain. Unlike the rest of LogHead, it is not derived from entries.
+type Reading struct {
+	Newest cid.Cid // the newest head that the publisher has served
+	// NeedsHead is true if the log has no walk from that head, because of a Reset or a conversion.
+	NeedsHead bool
+	// Checkpoint is the newest advertisement such that it and all older ones are done. It never moves back, except to another branch.
+	Checkpoint     cid.Cid
+	CheckpointTime time.Time
+	// Awaited is the position of the addition that keeps Checkpoint from advancing, or zero if something else does.
+	Awaited facts.Position
+	// Height is the number of advertisements up to Checkpoint. It is an estimate if the chain has forked, or while Checkpoint is behind.
+	Height uint64
+	// InheritedHeight is the part of Height that no walk has read, because it ended at an inherited checkpoint.
+	InheritedHeight uint64
+}
+
+func (w *Reading) fields(c *codec) {
+	c.flags(&w.NeedsHead)
+	c.cid(&w.Newest)
+	c.cid(&w.Checkpoint)
+	c.time(&w.CheckpointTime)
+	c.position(&w.Awaited, 0)
+	c.uvarint(&w.Height)
+	c.uvarint(&w.InheritedHeight)
+}
+
+func (w *LogHead) fields(c *codec) {
+	c.flags(&w.Purging, &w.Refill, &w.IsConverted)
+	c.clock(&w.Forgotten, 0)
+	w.Purged.fields(c)
+	c.clock(&w.Reset, 0)
+	c.clock(&w.Cancelled, 0)
+	c.hash((*[facts.HashBytes]byte)(&w.Inherited))
+	c.uint32(&w.LastSegment)
+	for queue := NotQueued + 1; queue < NumQueues; queue++ {
+		c.uvarint(&w.Queued[queue])
+	}
+	c.uvarint(&w.Dirty)
+	c.uvarint(&w.Ads)
+	w.Reading.fields(c)
+}
+
+// Segment is the row of one segment of a log. A segment that the log knows only from Adopted and Killed entries has the length 0.
+type Segment struct {
+	ID       segment.ID
+	Length   uint32       // the log has the entries up to this number, apart from obsolete ones
+	LastTime segment.Time // the time of the entry Length
+	Applied  uint32       // the tables reflect at least the entries up to this number
+	Have     uint32       // the store has the postings of each live item up to this number
+	// Items and Multihashes count the live items whose postings the store has.
+	Items, Multihashes uint64
+}
+
+func (w *Segment) fields(c *codec) {
+	c.clock(&w.ID.Born, 0)
+	c.uvarint(&w.ID.Nonce)
+	c.uint32(&w.Length)
+	c.clock(&w.LastTime, w.ID.Born)
+	c.uint32(&w.Applied)
+	c.uint32(&w.Have)
+	c.uvarint(&w.Items)
+	c.uvarint(&w.Multihashes)
+	c.require(w.Applied <= w.Length)
+}
+
+// AdIndex is the row that lists a log's entries about one advertisement. It also holds what only this store knows about it.
+type AdIndex struct {
+	// Entries names the advertisement's Read entries, its live items, its newest Waived or Requeued entry, and its Inherited entries.
+	Entries []LogName
+	// Reset is LogHead.Reset as of the row's last change. A Reset does not rewrite these rows, but empties the queues.
+	Reset segment.Time
+	Queue Queue
+	// Link is the position that a successor gives the advertisement. It is zero once the advertisement has been read at or below it.
+	Link    facts.Position
+	LinkCID cid.Cid // may be undefined
+
+	Superseded bool // a removal follows this addition or update
+	Refill     bool // the multihashes are to be fetched again into an existing item
+	Upload     Upload
+	Trouble    Trouble
+}
+
+// Upload describes the postings of an unfinished attempt to store an addition. The zero value means that there is none.
+type Upload struct {
+	Record      uint64
+	IsRefill    bool   // Record is that of an existing item
+	Multihashes uint64 // the number of postings that precede Cursor
+	Cursor      string // where the next attempt resumes; opaque to the store
+}
+
+func (w *AdIndex) fields(c *codec) {
+	hasReset, isQueued, hasLink, hasUpload := w.Reset != 0, w.Queue != NotQueued, !w.Link.IsZero(), w.Upload.Record != 0
+	c.flags(&w.Superseded, &w.Refill, &hasReset, &isQueued, &hasLink, &hasUpload, &w.Upload.IsRefill)
+	for i := range listItems(c, &w.Entries) {
+		w.Entries[i].fields(c)
+	}
+	if hasReset {
+		c.clock(&w.Reset, 0)
+	}
+	if isQueued {
+		c.byte((*byte)(&w.Queue))
+		c.require(w.Queue < NumQueues)
+	}
+	if hasLink {
+		c.position(&w.Link, 0)
+		c.cid(&w.LinkCID)
+	}
+	if hasUpload {
+		c.uvarint(&w.Upload.Record)
+		c.uvarint(&w.Upload.Multihashes)
+		text(c, &w.Upload.Cursor, MaxCursorBytes)
+	}
+	w.Trouble.fields(c)
+}
+
+// Class is a kind of member of a context. The values are stored.
+type Class uint8
+
+const (
+	// Removals has the context's removals.
+	Removals Class = iota
+	// Current has the additions and updates that no removal follows.
+	Current
+	// Removed has the other additions and updates.
+	Removed
+	// Items has the live items.
+	Items
+
+	// NumClasses is the number of valid values.
+	NumClasses
+)
+
+// Member is an advertisement or an item of a context. Name is that of the Read entry that gives the advertisement its position, or that
+// of the item.
+type Member struct {
+	Position facts.Position
+	Name     LogName
+}
+
+// Compare orders members like their keys, which is oldest first.
+func (m Member) Compare(n Member) int {
+	return cmp.Or(m.Position.Compare(n.Position), m.Name.Compare(n.Name))
+}
+
+// Members summarizes the members of one class. Those between First and Last have rows under PrefixMember. Most contexts have at most two
+// members in each class, and so need no such rows.
+type Members struct {
+	Count       uint64
+	First, Last Member // zero if Count is 0, and equal if it is 1
+}
+
+// ContextIndex is the row of one context of a log.
+type ContextIndex struct {
+	Classes [NumClasses]Members
+	// Description names the newest Stored or Described entry. That entry is deleted with the context's last item. Description is then
+	// zero, and DeletedAt is the entry's time.
+	Description LogName
+	DeletedAt   segment.Time
+	Dirty       bool // the context has a row under PrefixDirty
+}
+
+func (w *ContextIndex) fields(c *codec) {
+	isDeleted := w.DeletedAt != 0
+	var present [NumClasses]bool
+	for class, members := range w.Classes {
+		present[class] = members.Count > 0
+	}
+	c.flags(&w.Dirty, &isDeleted, &present[Removals], &present[Current], &present[Removed], &present[Items])
+
+	base := segment.Time(ledgerEpoch * 1000) // each time is stored relative to the preceding one
+	member := func(m *Member) {
+		c.position(&m.Position, base)
+		m.Name.fields(c)
+		base = m.Position.Seen
+	}
+	for class := range w.Classes {
+		members := &w.Classes[class]
+		if !present[class] {
+			continue
+		}
+		c.uvarint(&members.Count)
+		c.require(members.Count > 0)
+		member(&members.First)
+		if members.Count > 1 {
+			member(&members.Last)
+		} else if c.reading {
+			members.Last = members.First
+		}
+	}
+	if isDeleted {
+		c.clock(&w.DeletedAt, base)
+	} else {
+		w.Description.fields(c)
+	}
+}
