@@ -8,6 +8,7 @@ import (
 	"github.com/signpost-index/signpost/internal/content/rejected"
 	"github.com/signpost-index/signpost/internal/content/skimmed"
 	"github.com/signpost-index/signpost/store/internal/apply"
+	"github.com/signpost-index/signpost/store/internal/bridge"
 	"github.com/signpost-index/signpost/store/internal/chains"
 	"github.com/signpost-index/signpost/store/internal/engine"
 	"github.com/signpost-index/signpost/store/internal/integrity"
@@ -52,7 +53,11 @@ type Store struct {
 	// store does not accept, as if the quota were full.
 	PausesChains atomic.Pointer[func() bool]
 
-	state *state.State
+	// Reader is nil unless the store keeps a log of facts for each publisher; see segments.go.
+	Reader *Reader
+
+	state  *state.State
+	bridge *bridge.Bridge // nil if Reader is
 }
 
 // These aliases give the embedded layers distinct names.
@@ -66,6 +71,15 @@ type (
 // Open opens the store in cfg.Dir, creating it if necessary. If Open returns ErrNewerFormat, ErrOldFormat,
 // ErrInUse or ErrCorrupt, the stored content is unchanged, although a lock file may have been created.
 func Open(cfg Config) (*Store, error) {
+	if cfg = withSwitch(cfg); cfg.Segments {
+		return openSegments(cfg)
+	}
+	return OpenUnconverted(cfg)
+}
+
+// OpenUnconverted is like Open, but always uses the released format. It is for an import, which a later Open converts if necessary.
+func OpenUnconverted(cfg Config) (*Store, error) {
+	cfg.Segments = false
 	s, err := open.Store(cfg)
 	if err != nil {
 		return nil, err
@@ -73,6 +87,10 @@ func Open(cfg Config) (*Store, error) {
 	if err := errors.Join(roles.FetchLacking(s), chains.DropPassedRemovals(s)); err != nil && !errors.Is(err, ErrFailed) {
 		return nil, errors.Join(err, s.Close())
 	}
+	return newStore(s), nil
+}
+
+func newStore(s *state.State) *Store {
 	return &Store{
 		engineLayer:   s.Store,
 		recordsLayer:  records.On(s),
@@ -90,7 +108,7 @@ func Open(cfg Config) (*Store, error) {
 		Skimmed:       s.Skimmed,
 		LastViolation: s.LastViolation,
 		state:         s,
-	}, nil
+	}
 }
 
 // Close makes all commits durable and closes the store. It waits for calls in progress; later calls return
@@ -98,7 +116,12 @@ func Open(cfg Config) (*Store, error) {
 func (s *Store) Close() error { return s.state.Close() }
 
 // CheckFormat returns ErrNewerFormat or ErrOldFormat if Open does not support the given format number.
-func CheckFormat(number int) error { return engine.CheckFormat(number) }
+func CheckFormat(number int) error {
+	if number == FormatNumber {
+		return nil
+	}
+	return engine.CheckFormat(number)
+}
 
 // SecretID returns a fingerprint that identifies an index secret without revealing it.
 func SecretID(secret []byte) string { return engine.SecretID(secret) }

@@ -109,8 +109,7 @@ const (
 	MaxAnnouncedAddrs     = chains.MaxAnnouncedAddrs
 	MaxAnnouncedAddrBytes = chains.MaxAnnouncedAddrBytes
 
-	KeyRegions   = engine.KeyRegions
-	FormatNumber = engine.FormatNumber
+	KeyRegions = engine.KeyRegions
 
 	DefaultMemoryBytes = engine.DefaultMemoryBytes
 	DefaultSyncEvery   = engine.DefaultSyncEvery

@@ -30,8 +30,8 @@ const (
 	// CheckFormat.
 	FormatNumber = 10
 	OldestFormat = 8
-	// segmentsFormat is the unreleased format that Config.Segments selects. It may still change without a migration.
-	segmentsFormat = 11
+	// SegmentsFormat is the unreleased format that Config.Segments selects. It may still change without a migration.
+	SegmentsFormat = 11
 )
 
 // FormatFile holds the format number. It is in the data directory, and is written before the databases are
@@ -44,7 +44,7 @@ const (
 // Format returns the number of the format in which Open writes the data directory.
 func (c Config) Format() int {
 	if c.Segments {
-		return segmentsFormat
+		return SegmentsFormat
 	}
 	return FormatNumber
 }

@@ -237,6 +237,9 @@ func compareQueues(tx *factlog.Tx, want model.Chain, h *history) error {
 		if got == rows.Unread && a.Read && a.Body == nil && ad.Kind != model.Remove {
 			continue // the store has dropped a body that is needed after all, which the model does not know
 		}
+		if got == rows.Refused && wantQueue[ad.ID] == rows.NotQueued && want.Waived[ad.ID] {
+			continue // that queue only lists rejections
+		}
 		if got != wantQueue[ad.ID] {
 			return fmt.Errorf("advertisement %d is in queue %d, want %d", ad.ID, got, wantQueue[ad.ID])
 		}

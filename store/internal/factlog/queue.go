@@ -45,6 +45,8 @@ func (a *Ad) neededWork(describes bool) rows.Queue {
 		return rows.Unstored
 	case len(a.Items) > 1 && a.Read:
 		return rows.Duplicated
+	case a.Waiver != nil && a.Waiver.Outcome == facts.Rejected && len(a.Items) == 0:
+		return rows.Refused
 	}
 	return rows.NotQueued
 }

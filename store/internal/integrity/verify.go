@@ -167,6 +167,9 @@ func (v *verifier) checkPeerNumber(_ []byte, n uint32, _ peer.ID) error {
 
 // checkCounters checks that the counters in a publisher's progress match the actual numbers of rows.
 func (v *verifier) checkCounters(_ []byte, pub peer.ID, w rows.Progress) error {
+	if v.s.Config.Segments {
+		return nil // the counters are derived from the log
+	}
 	for _, prefix := range rows.Counted {
 		want, n, key := *w.Count(prefix), uint64(0), rows.PeerKey(prefix, pub)
 		err := engine.ScanPrefix(v.r, key, func(_, _ []byte) error { n++; return nil })

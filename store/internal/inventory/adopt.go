@@ -38,7 +38,7 @@ const (
 // works on a frozen store. The assignments are durable when Adopt returns.
 func (c Store) Adopt(ctx context.Context, a exchange.Adoption) (adopted []peer.ID, err error) {
 	err = c.s.Administer("adopt publishers", func() error {
-		if a.Relayed {
+		if a.Relayed && !c.s.Config.Segments { // relayed records stay outside the logs
 			if adopted, err = c.adoptRelayed(ctx, a); err != nil {
 				return err
 			}

@@ -219,5 +219,10 @@ func (p *purge) deletePublisher(t *state.Tx, id peer.ID, numbers []uint32) (dele
 			return false, err
 		}
 	}
+	if logs := t.State.Logs; logs != nil {
+		if gone, err := logs.Delete(t, id); !gone || err != nil {
+			return false, err
+		}
+	}
 	return true, errors.Join(t.DeletePublisher(id), t.DeleteNumbers(id, numbers))
 }

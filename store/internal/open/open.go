@@ -14,6 +14,10 @@ import (
 
 // Store opens a data directory, loads the in-memory state and starts the background tasks.
 func Store(cfg engine.Config) (*state.State, error) {
+	if cfg.Segments {
+		s, _, err := Segments(cfg)
+		return s, err
+	}
 	start := time.Now()
 	s := state.New(engine.New(cfg))
 	s.Reclaims = engine.NewTask("cannot reclaim the space of removed records; will retry",

@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/signpost-index/signpost/store/internal/bridge"
 	"github.com/signpost-index/signpost/store/internal/engine"
 	"github.com/signpost-index/signpost/store/internal/factlog"
 	"github.com/signpost-index/signpost/store/internal/reconcile"
@@ -13,6 +14,12 @@ import (
 
 // Segments is like Store, for the format in which each publisher has a log of facts. It sets cfg.Segments.
 func Segments(cfg engine.Config) (*state.State, *reconcile.Reader, error) {
+	s, reader, _, err := Bridged(cfg)
+	return s, reader, err
+}
+
+// Bridged is like Segments, and also returns the bridge to the indexer's reports.
+func Bridged(cfg engine.Config) (*state.State, *reconcile.Reader, *bridge.Bridge, error) {
 	start := time.Now()
 	cfg.Segments = true
 	s := state.New(engine.New(cfg))
@@ -20,6 +27,7 @@ func Segments(cfg engine.Config) (*state.State, *reconcile.Reader, error) {
 		func(ctx context.Context) error { return records.ReclaimRemoved(ctx, s) })
 	logs := factlog.New(s)
 	reader := reconcile.New(logs)
+	reports := bridge.New(s, reader)
 	load := func() error {
 		if err := s.Load(); err != nil {
 			return err
@@ -28,14 +36,15 @@ func Segments(cfg engine.Config) (*state.State, *reconcile.Reader, error) {
 			return err
 		}
 		reader.Load()
+		reports.Load()
 		return nil
 	}
-	if err := s.Open(load, s.Reclaims, logs.Upkeep, reader.Task); err != nil {
-		return nil, nil, err
+	if err := s.Open(load, s.Reclaims, logs.Upkeep, reader.Task, reports.Task); err != nil {
+		return nil, nil, nil, err
 	}
 	t := s.CurrentCounts()
 	s.Config.Logger.Info("opened store", "dir", s.Config.Dir, "publishers", len(logs.Publishers()),
 		"records", t.Records, "mhs", t.Postings, "bytes", s.Bytes(),
 		"frozen", s.Frozen.Load(), "elapsed", time.Since(start))
-	return s, reader, nil
+	return s, reader, reports, nil
 }

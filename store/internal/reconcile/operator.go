@@ -38,6 +38,7 @@ func (r *Reader) Reject(publisher peer.ID, ad cid.Cid, reason string) (kept bool
 		}
 		outcome, _ := t.outcomeOf(a)
 		kept = a.Refilling() && outcome == facts.Applied
+		t.Head.Reading.RefillFailed = t.Head.Reading.RefillFailed || kept
 		a.SetRefilling(false)
 		t.finish(a)
 		if !kept {
@@ -122,6 +123,7 @@ func (r *Reader) Resync(publisher peer.ID, refill bool) error {
 	return r.update("resync", publisher, func(t *tx) error {
 		t.Write(facts.Entry{Op: facts.Reset})
 		t.Head.Refill = refill
+		t.Head.Reading.RefillFailed = t.Head.Reading.RefillFailed && !refill
 		return nil
 	})
 }

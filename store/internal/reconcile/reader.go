@@ -24,6 +24,9 @@ type Reader struct {
 	Logs *factlog.Store
 	// Task must be passed to the engine, which runs it in the background.
 	Task *engine.Task
+	// Changed is called at the end of each of the reader's transactions, with the log's new summary and the number of multihashes that the
+	// transaction has stored. It may be nil, and must be set before the store is opened.
+	Changed func(t *state.Tx, publisher peer.ID, head *rows.LogHead, added uint64)
 
 	s *state.State
 	// unfinished has the publishers that have work for Task. It is guarded by the transaction lock.
@@ -56,6 +59,7 @@ type tx struct {
 	echoes map[peer.ID][]*Advertisement
 	// mayAdvance is set if the transaction may have finished the work just after the checkpoint.
 	mayAdvance bool
+	added      uint64 // the number of multihashes in the items that the transaction has stored
 	afterStep  func() // reads the final state; may be nil
 }
 
@@ -83,6 +87,9 @@ func (r *Reader) updateIn(st *state.Tx, publisher peer.ID, fn func(*tx) error) e
 	})
 	if err != nil {
 		return err
+	}
+	if r.Changed != nil {
+		r.Changed(st, publisher, &t.Head, t.added)
 	}
 	st.After(func() { r.noteWork(publisher, hasLocalWork(&t.Head)) })
 	return t.sendEchoes()

@@ -30,6 +30,9 @@ func (t *tx) step() {
 	if slices.ContainsFunc(t.Loaded(), t.isUnfetchable) {
 		t.readAgain()
 	}
+	if head := &t.Head; !head.Reading.NeedsHead && head.Queued[rows.Unread]+head.Queued[rows.Unstored] == 0 {
+		head.Refill = false
+	}
 	if t.mayAdvance {
 		t.advanceCheckpoint()
 	}

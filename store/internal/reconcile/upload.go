@@ -173,6 +173,7 @@ func (t *tx) store(a *factlog.Ad, upload rows.Upload) error {
 		e.Body = body // for the members that have only the other items
 	}
 	t.WriteItem(e, upload.Record)
+	t.added += upload.Multihashes
 	return records.AddItem(t.Rows, t.Publisher(), body, upload.Record, upload.Multihashes)
 }
 

@@ -47,6 +47,12 @@ func (c Fills) RestartChain(publisher peer.ID, at time.Time) error {
 // isGone returns true for all of that provider's publishers. It also requests reprocessing of the publishers that depend on the released
 // content.
 func release(t *state.Tx, publisher peer.ID, providers []peer.ID, isGone func(peer.ID) bool) error {
+	if logs := t.State.Logs; logs != nil {
+		providers = nil // the log deletes exactly its own content
+		if err := logs.Forget(t, publisher); err != nil {
+			return err
+		}
+	}
 	for _, p := range providers {
 		if err := records.RetireProvider(t, p, isGone); err != nil {
 			return err

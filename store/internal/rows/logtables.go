@@ -25,6 +25,8 @@ const (
 	Unstored
 	// Duplicated has the additions with more than one item.
 	Duplicated
+	// Refused has the rejected advertisements. They need no work until an operator or the policy admits them.
+	Refused
 
 	// NumQueues is the number of valid values.
 	NumQueues
@@ -67,16 +69,23 @@ type Reading struct {
 	Height uint64
 	// InheritedHeight is the part of Height that no walk has read, because it ended at an inherited checkpoint.
 	InheritedHeight uint64
+	// RefillFailed is true if the publisher has not served the entries of an item since LogHead.Refill was last set.
+	RefillFailed bool
+	// LimitDepth is the number of advertisements, from LimitFrom downwards, that a walk may still read. It is 0 if there is no limit.
+	LimitFrom  cid.Cid
+	LimitDepth uint64
 }
 
 func (w *Reading) fields(c *codec) {
-	c.flags(&w.NeedsHead)
+	c.flags(&w.NeedsHead, &w.RefillFailed)
 	c.cid(&w.Newest)
 	c.cid(&w.Checkpoint)
 	c.time(&w.CheckpointTime)
 	c.position(&w.Awaited, 0)
 	c.uvarint(&w.Height)
 	c.uvarint(&w.InheritedHeight)
+	c.cid(&w.LimitFrom)
+	c.uvarint(&w.LimitDepth)
 }
 
 func (w *LogHead) fields(c *codec) {

@@ -41,6 +41,8 @@ type State struct {
 	RunEnds *RunEnds
 	Frozen  atomic.Bool // the store is frozen, and the freeze is durable
 
+	Logs Logs // nil unless Config.Segments is set
+
 	lastViolation atomic.Pointer[exchange.Violation]
 
 	// Background tasks, which are set before the store is opened.
@@ -67,6 +69,14 @@ type State struct {
 	cursors   int                 // number of rows under PrefixCursor
 	authors   map[uint32]*Authors // by provider number
 	rowCache  *rowcache.Cache
+}
+
+// Logs lets the transactions that end a publisher's role also end its log of facts.
+type Logs interface {
+	// Forget starts deleting the publisher's log and its content.
+	Forget(t *Tx, publisher peer.ID) error
+	// Delete deletes what Forget has left, and reports whether the publisher then has no log.
+	Delete(t *Tx, publisher peer.ID) (bool, error)
 }
 
 // RunEnds maps a done ad beyond a checkpoint to a newer ad that an unbroken sequence of done ads is known to lead to.

@@ -80,7 +80,7 @@ type Import struct {
 // run creates the new store or resumes filling it, and then renames it to its final path.
 func (im *Import) run(cfg store.Config) (err error) {
 	cfg.Dir = im.work()
-	if im.to, err = store.Open(cfg); errors.Is(err, store.ErrInUse) {
+	if im.to, err = store.OpenUnconverted(cfg); errors.Is(err, store.ErrInUse) {
 		return fmt.Errorf("another import into %s is running", im.data)
 	} else if err == nil {
 		err = errors.Join(im.fill(), im.to.Close())

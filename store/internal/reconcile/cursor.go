@@ -1,0 +1,46 @@
+package reconcile
+
+import (
+	"github.com/ipfs/go-cid"
+	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/signpost-index/signpost/internal/content/facts"
+	"github.com/signpost-index/signpost/store/internal/rows"
+)
+
+// Reading returns how far the reader has come in a publisher's chain.
+func (r *Reader) Reading(publisher peer.ID) rows.Reading { return r.Logs.Head(publisher).Reading }
+
+// StopAt records that a walk has stopped at the publisher's signed head, before it could read it. Unread then lists the head.
+func (r *Reader) StopAt(publisher peer.ID, head cid.Cid) error {
+	if err := rows.CheckCID("head", head); err != nil {
+		return err
+	}
+	return r.update("record the head of", publisher, func(t *tx) error {
+		if a := t.Ad(t.id(head)); !a.EndsWalk() && a.Link().IsZero() {
+			successor := a.ID.Synthetic().Synthetic() // the first synthetic ID is that of its echo
+			at := facts.Position{Seen: t.Tick()}
+			t.Write(facts.Entry{Op: facts.Read, Ad: successor, Previous: a.ID, PreviousCID: head, Kind: facts.Neutral, Position: at})
+		}
+		t.noteHead(head)
+		return nil
+	})
+}
+
+// SetLimit stores how many advertisements a walk may still read, from the given one downwards. A depth of 0 removes the limit. The reader
+// only keeps these values for Reading.
+func (r *Reader) SetLimit(publisher peer.ID, from cid.Cid, depth uint64) error {
+	return r.update("record the depth limit of", publisher, func(t *tx) error {
+		t.Head.Reading.LimitFrom, t.Head.Reading.LimitDepth = from, depth
+		return nil
+	})
+}
+
+// IsPassed reports whether an advertisement is at or below the publisher's checkpoint.
+func (r *Reader) IsPassed(publisher peer.ID, ad cid.Cid) (passed bool, err error) {
+	err = r.view("look for an advertisement of", publisher, func(t *tx) {
+		checkpoint := t.Head.Reading.Checkpoint
+		passed = checkpoint.Defined() && !t.placeOf(checkpoint).Before(t.placeOf(ad))
+	})
+	return passed, err
+}
