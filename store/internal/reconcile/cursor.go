@@ -44,3 +44,15 @@ func (r *Reader) IsPassed(publisher peer.ID, ad cid.Cid) (passed bool, err error
 	})
 	return passed, err
 }
+
+// MayHaveContentBelow reports whether the advertisements at and below a position can affect anything that the store has. They cannot if
+// they are the rest of the log's first walk.
+func (r *Reader) MayHaveContentBelow(publisher peer.ID, at facts.Position) bool {
+	head := r.Logs.Head(publisher)
+	isFirstWalk := !head.Reading.Checkpoint.Defined() && head.Reset == 0 && !head.IsConverted
+	if !isFirstWalk {
+		return true
+	}
+	oldest, err := r.Unread(publisher, int(head.Queued[rows.Unread]))
+	return err != nil || len(oldest) == 0 || oldest[len(oldest)-1].Position != at
+}

@@ -30,6 +30,8 @@ var ErrNotWanted = errors.New("the advertisement is not waiting to be stored")
 type Upload struct {
 	// Cursor is the argument of the last PutTo of an earlier attempt that has survived, or empty. The multihashes up to it are stored.
 	Cursor string
+	// Entries is the link to the multihashes.
+	Entries cid.Cid
 
 	r           *Reader
 	publisher   peer.ID
@@ -51,7 +53,7 @@ func (r *Reader) Begin(publisher peer.ID, ad cid.Cid) (*Upload, error) {
 		if !t.Rows.Takes(publisher) {
 			return engine.ErrFrozen
 		}
-		u.incarnation = r.s.Incarnation
+		u.incarnation, u.Entries = r.s.Incarnation, a.Body.Entries
 		u.row, err = t.uploadFor(a)
 		a.SetUpload(u.row)
 		return err
