@@ -22,6 +22,8 @@ type Ad struct {
 	places  []place    // where its context lists it and its items
 	queued  queuePlace // its row in a queue on disk
 	counted bool       // rows.LogHead.Ads includes it
+	// hadUpload is true if the advertisement has a row under rows.PrefixUpload on disk.
+	hadUpload bool
 }
 
 // adState is the fold of an advertisement's entries.
@@ -127,7 +129,7 @@ func (t *Tx) loadAd(id facts.AdID) *Ad {
 		a.entries = append(a.entries, t.indexedEntry(name))
 	}
 	a.adState = foldAd(a.entries, a.row.Reset, t.Head.Cancelled)
-	a.counted = a.isCounted()
+	a.counted, a.hadUpload = a.isCounted(), a.row.Upload.Record != 0
 	a.places = a.wantedPlaces()
 	a.queued = a.queuePlace(a.row.Queue)
 	return a

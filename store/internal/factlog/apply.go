@@ -5,6 +5,7 @@ import (
 
 	"github.com/signpost-index/signpost/internal/content/facts"
 	"github.com/signpost-index/signpost/internal/content/segment"
+	"github.com/signpost-index/signpost/store/internal/engine"
 	"github.com/signpost-index/signpost/store/internal/records"
 	"github.com/signpost-index/signpost/store/internal/rows"
 )
@@ -93,6 +94,7 @@ func (t *Tx) list(e *entry) *Ad {
 
 func (t *Tx) applyRead(e *entry) {
 	if e.Kind.HasContext() {
+		t.Head.HasSynthetic = t.Head.HasSynthetic || e.Ad.IsSynthetic()
 		// The advertisement may displace the newest one of its context, whose payload is then no longer needed.
 		if newest := t.Context(e.Context).Newest(); !newest.IsZero() {
 			t.Ad(newest)
@@ -180,7 +182,9 @@ func (t *Tx) applyReset(e *entry) {
 
 	// No entry leads to the row of an unread advertisement once its successor is void. Loading it now deletes it.
 	t.Queue(rows.Unread, Page{Limit: maxResetLinks})
-	t.Head.Reset, t.Head.Ads = e.Time, 0
+	t.loadUploads()
+	t.Head.Reset, t.Head.Ads, t.Head.HasSynthetic = e.Time, 0, false
+	t.Head.Reading.Awaited = facts.AdID{}
 	t.Head.Queued = [rows.NumQueues]uint64{}
 	t.Head.Reading.NeedsHead, t.Head.Reading.InheritedHeight = true, 0
 	t.Fail(t.Rows.DeletePrefix(rows.LogKey(rows.PrefixQueue, t.log.number)))
@@ -188,6 +192,16 @@ func (t *Tx) applyReset(e *entry) {
 		t.refresh(a)
 	}
 	t.replayAfter(e.Time) // if the entry arrives late, the log has newer walks, which need their links and their places in the queues
+}
+
+// loadUploads loads the advertisements that have unfinished uploads, so that a Reset discards their postings. Nothing else would, if no
+// walk reaches them again.
+func (t *Tx) loadUploads() {
+	t.Fail(engine.ScanPrefix(t.reader, rows.LogKey(rows.PrefixUpload, t.log.number), func(k, _ []byte) error {
+		key, err := rows.ParseLogKey(k)
+		t.Ad(key.Ad)
+		return err
+	}))
 }
 
 // replayAfter makes the upkeep apply the segments again that have entries after the given time.

@@ -16,7 +16,7 @@ import (
 // Prefixes lists the kinds of row that a Checker checks.
 var Prefixes = []byte{
 	rows.PrefixEntry, rows.PrefixHead, rows.PrefixSegment, rows.PrefixAd, rows.PrefixMembers, rows.PrefixMember, rows.PrefixDirty,
-	rows.PrefixQueue, rows.PrefixSubject,
+	rows.PrefixQueue, rows.PrefixUpload, rows.PrefixSubject,
 }
 
 // checkChanges makes the transaction fail if it would write rows that violate an invariant.
@@ -108,6 +108,8 @@ func (c *Checker) CheckRow(k, _ []byte) error {
 	case rows.PrefixQueue:
 		a := t.loadAd(key.Ad)
 		t.require(a.row.Reset == t.Head.Reset && a.queued == queuePlace{key.Queue, key.Position}, "the advertisement is not queued here")
+	case rows.PrefixUpload:
+		t.require(t.loadAd(key.Ad).hadUpload, "the advertisement has no upload")
 	case rows.PrefixSubject:
 		e := t.subject(k)
 		t.require(e != nil && e.Op == key.Op && slices.Equal(t.subjectKeyOf(e), k), "the entry has another subject")
@@ -197,13 +199,15 @@ func (t *Tx) checkAd(id facts.AdID) {
 		isEnd := p.member == members.First || p.member == members.Last
 		t.require(isEnd || t.has(rows.MemberKey(t.log.number, p.context, p.class, p.member)), "the context lacks the advertisement")
 	}
+	t.require(!a.hadUpload || t.has(rows.UploadKey(t.log.number, id)), "the list of uploads lacks the advertisement")
 	if a.row.Reset != t.Head.Reset {
 		return // the rest is derived again when the advertisement is loaded
 	}
 	if q := a.queued; q.queue != rows.NotQueued {
 		t.require(t.has(rows.QueueKey(t.log.number, q.queue, q.position, id)), "the queue lacks the advertisement")
 	}
-	t.require(t.log.needsUpkeep() || a.row.Queue == a.neededWork(false) || a.row.Queue == a.neededWork(true), "the advertisement is in the wrong queue")
+	isInItsQueue := a.row.Queue == a.neededWork(false) || a.row.Queue == a.neededWork(true)
+	t.require(isInItsQueue || t.log.needsUpkeep(), "the advertisement is in the wrong queue")
 	if a.Read && !a.Previous.IsZero() && !t.log.needsUpkeep() {
 		previous := t.loadAd(a.Previous)
 		isBelow := previous.Read && previous.Position.Before(a.Position)

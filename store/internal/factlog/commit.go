@@ -63,6 +63,9 @@ func (t *Tx) writeAd(a *Ad) {
 	if w.Queue != rows.Unstored {
 		t.discardUpload(w)
 	}
+	if hasUpload := w.Upload.Record != 0; hasUpload != a.hadUpload {
+		t.Fail(t.Rows.SetOrDelete(rows.UploadKey(t.log.number, a.ID), hasUpload, nil))
+	}
 	if w.Link.IsZero() {
 		w.LinkCID = cid.Undef
 	}

@@ -117,6 +117,9 @@ func (t *Tx) requeue(a *Ad) {
 		return
 	}
 	if old.queue != rows.NotQueued {
+		if t.Head.Reading.Awaited == a.ID {
+			t.Head.Reading.Awaited = facts.AdID{}
+		}
 		t.Head.Queued[old.queue]--
 		t.Fail(t.Rows.Delete(rows.QueueKey(t.log.number, old.queue, old.position, a.ID)))
 	}

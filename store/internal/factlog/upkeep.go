@@ -30,7 +30,7 @@ func (t *Tx) Forget(until segment.Time) {
 	}
 	t.Seal()
 	t.Head = rows.LogHead{Forgotten: until, Purging: true, LastSegment: t.Head.LastSegment}
-	for _, prefix := range []byte{rows.PrefixQueue, rows.PrefixDirty, rows.PrefixMembers, rows.PrefixMember} {
+	for _, prefix := range []byte{rows.PrefixQueue, rows.PrefixDirty, rows.PrefixMembers, rows.PrefixMember, rows.PrefixUpload} {
 		t.Fail(t.Rows.DeletePrefix(rows.LogKey(prefix, t.log.number)))
 	}
 	if len(t.ads.all) > 0 || len(t.contexts.all) > 0 {

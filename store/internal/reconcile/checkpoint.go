@@ -1,6 +1,7 @@
 package reconcile
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/ipfs/go-cid"
@@ -14,18 +15,25 @@ import (
 // The queues must be up to date.
 func (t *tx) advanceCheckpoint() {
 	reading := &t.Head.Reading
-	if reading.NeedsHead || reading.Checkpoint == reading.Newest || t.Head.Queued[rows.Misplaced] > 0 || t.HasDirtyContexts() {
+	if reading.NeedsHead || !reading.Awaited.IsZero() || t.Head.Queued[rows.Misplaced] > 0 {
+		return
+	}
+	if reading.Checkpoint == reading.Newest {
+		t.correctHeight()
+		return
+	}
+	if t.HasDirtyContexts() {
 		return
 	}
 	from := t.placeOf(reading.Checkpoint)
 	next, at := reading.Newest, t.placeOf(reading.Newest)
 	gap, waiting := t.oldestAbove(rows.Unread, from), t.oldestAbove(rows.Unstored, from)
-	reading.Awaited = facts.Position{}
 	switch {
-	case gap != nil && (waiting == nil || t.placeOf(gap.CID()).Before(waiting.Position)):
+	case gap != nil && (waiting == nil || cmp.Or(gap.Link(), gap.Position).Before(waiting.Position)):
+		reading.Awaited = gap.ID
 		return
 	case waiting != nil:
-		reading.Awaited = waiting.Position
+		reading.Awaited = waiting.ID
 		next, at = waiting.PreviousCID, t.placeOf(waiting.PreviousCID)
 	}
 	if next.Defined() && next != reading.Checkpoint && !at.Before(from) {
@@ -42,16 +50,17 @@ func (t *tx) oldestAbove(queue rows.Queue, from facts.Position) *factlog.Ad {
 
 func (t *tx) setCheckpoint(ad cid.Cid, at facts.Position) {
 	reading := &t.Head.Reading
-	height := reading.Height + 1 // how many advertisements follow an older walk is not known
-	if newest := t.placeOf(reading.Newest); at.Seen == newest.Seen {
+	height := reading.Height + 1 // neither the advertisements that follow an older walk nor those in a gap have been counted
+	if newest := t.placeOf(reading.Newest); at.Seen == newest.Seen && t.Head.Queued[rows.Unread] == 0 {
 		all := reading.InheritedHeight + t.Head.Ads
 		height = all - min(uint64(at.Below-newest.Below), all)
 	}
 	reading.Checkpoint, reading.CheckpointTime, reading.Height = ad, time.Now().Round(0), height
 }
 
-// finish notes that an advertisement is about to leave its queue. Looking for the oldest work takes a seek, which is needed only if this
-// advertisement may have been that work.
-func (t *tx) finish(a *factlog.Ad) {
-	t.mayAdvance = t.mayAdvance || !a.Read || !t.Head.Reading.Awaited.Before(a.Position) || t.Head.Queued[rows.Unstored] <= 1
+// correctHeight replaces an estimated height, once a gap below the checkpoint has closed. The checkpoint must be the newest head.
+func (t *tx) correctHeight() {
+	if reading := &t.Head.Reading; t.Head.Queued[rows.Unread] == 0 {
+		reading.Height = max(reading.Height, reading.InheritedHeight+t.Head.Ads)
+	}
 }

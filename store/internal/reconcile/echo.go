@@ -3,6 +3,7 @@ package reconcile
 import (
 	"cmp"
 	"errors"
+	"math"
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
@@ -78,6 +79,33 @@ func (t *tx) echo(ad *Advertisement, at facts.Position) {
 	}
 }
 
+// retractEcho moves the echo of an advertisement that has just been read below all walks. The advertisement itself now has the effect, and
+// unlike its echo, it gets another position if its walk turns out to have begun at a stale head.
+func (t *tx) retractEcho(a *factlog.Ad) {
+	if !t.Head.HasSynthetic {
+		return
+	}
+	bottom := facts.Position{Seen: t.Head.Reset + 1, Below: math.MaxInt32}
+	if echo := t.Ad(a.ID.Synthetic()); echo.Read && bottom.Before(echo.Position) {
+		t.Write(facts.Entry{Op: facts.Read, Ad: echo.ID, Kind: echo.Kind, Context: echo.Context, Position: bottom})
+	}
+}
+
+// mayPrecedeItems reports whether a removal that is being skimmed may be older than an item of its context. After a Reset, the items are
+// below all walks until their advertisements are read again, which a skim does not do. Such a removal has to wait for an ordinary walk.
+func (t *tx) mayPrecedeItems(ad *Advertisement, at facts.Position) bool {
+	if ad.Kind != facts.Removal || t.Head.Reset == 0 {
+		return false
+	}
+	c := t.Context(t.contextKey(&ad.Body))
+	newest := c.Newest()
+	if c.Items() == 0 || newest.IsZero() || t.Ad(newest).Position.Before(at) {
+		return false
+	}
+	_, oldest := c.OldestItem()
+	return !t.Ad(oldest).Read
+}
+
 // Skim applies consecutive advertisements to the existing content and providers, without recording them. It is for a store that has no
 // room for its log to grow. Ordinary walks read the same advertisements when there is room again.
 //
@@ -97,7 +125,7 @@ func (r *Reader) Skim(publisher peer.ID, from facts.Position, ads []Advertisemen
 				next = echo.Position // what an earlier skim has found older than this echo must not overtake it
 			}
 			if ad.Kind != facts.Unverified && ad.check() == nil && t.Registration(ad.Provider) != nil {
-				if ad.Kind.HasContext() {
+				if ad.Kind.HasContext() && !t.Ad(t.id(ad.CID)).Read && !t.mayPrecedeItems(ad, next) {
 					t.echo(ad, next)
 				}
 				if ad.Kind == facts.Removal {

@@ -20,7 +20,6 @@ var ErrNotWaived = errors.New("the advertisement is neither rejected nor exclude
 
 // waive writes a waiver, unless the advertisement has one. If no walk has read the advertisement, walks end there from now on.
 func (t *tx) waive(a *factlog.Ad, outcome facts.Outcome, reason string) {
-	t.finish(a)
 	if a.Waiver == nil || !a.EndsWalk() {
 		t.Write(facts.Entry{
 			Op: facts.Waived, Ad: a.ID, Outcome: outcome, Reason: rows.CutReason(reason), EndsWalk: !a.Read, CID: a.CID(),
@@ -40,7 +39,6 @@ func (r *Reader) Reject(publisher peer.ID, ad cid.Cid, reason string) (kept bool
 		kept = a.Refilling() && outcome == facts.Applied
 		t.Head.Reading.RefillFailed = t.Head.Reading.RefillFailed || kept
 		a.SetRefilling(false)
-		t.finish(a)
 		if !kept {
 			t.waive(a, facts.Rejected, reason)
 			r.countOutcome(t, facts.Rejected)
@@ -93,7 +91,6 @@ func (t *tx) exclude(ad cid.Cid) (more bool) {
 	if !more && !limit.Before(t.placeOf(t.Head.Reading.Checkpoint)) {
 		t.setCheckpoint(ad, limit)
 	}
-	t.mayAdvance = true
 	return more
 }
 

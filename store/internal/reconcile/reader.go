@@ -56,11 +56,9 @@ type tx struct {
 	*factlog.Tx
 	r *Reader
 	// echoes has the advertisements that also affect the content of other publishers, by those publishers.
-	echoes map[peer.ID][]*Advertisement
-	// mayAdvance is set if the transaction may have finished the work just after the checkpoint.
-	mayAdvance bool
-	added      uint64 // the number of multihashes in the items that the transaction has stored
-	afterStep  func() // reads the final state; may be nil
+	echoes    map[peer.ID][]*Advertisement
+	added     uint64 // the number of multihashes in the items that the transaction has stored
+	afterStep func() // reads the final state; may be nil
 }
 
 // update runs fn as a transaction, together with the work that follows from it.

@@ -1,6 +1,8 @@
 package reconcile
 
 import (
+	"slices"
+
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/internal/content/facts"
@@ -44,14 +46,22 @@ func (g *registry) offer(ad *Advertisement, from facts.Origin) {
 
 // offerAddrs is like offer, but concerns only the addresses.
 func (g *registry) offerAddrs(ad *Advertisement, from facts.Origin) {
-	if p := g.of(ad.Provider); len(ad.Addrs) > 0 && g.t.isNewer(from, p.AddrsFrom) {
+	if len(ad.Addrs) == 0 {
+		return
+	}
+	p := g.of(ad.Provider)
+	if current := g.t.PositionOf(p.AddrsFrom); !current.IsZero() && current.Seen != from.Position.Seen && !slices.Equal(p.Addrs, ad.Addrs) {
+		g.t.Head.Reading.IsContested = true
+	}
+	if g.t.isNewer(from, p.AddrsFrom) {
 		p.Addrs, p.AddrsFrom, p.changed = ad.Addrs, from, true
 	}
 }
 
-// isNewer reports whether a value from one advertisement replaces that from another.
+// isNewer reports whether a value from one advertisement replaces that from another. An advertisement that is skimmed again replaces its
+// own value, because its ancestors are about to get higher positions too.
 func (t *tx) isNewer(offered, current facts.Origin) bool {
-	return offered.Ad != current.Ad && t.PositionOf(current).Before(offered.Position)
+	return t.PositionOf(current).Before(offered.Position)
 }
 
 // write logs the providers that have changed.
@@ -77,10 +87,12 @@ func (t *tx) offerExtension(ad *Advertisement, from facts.Origin) {
 		}
 	case ad.Kind == facts.Removal, ad.Extension == nil:
 		return
-	case isContextual && t.Context(t.contextKey(&ad.Body)).IsRemoved(from.Position):
-		return
 	default:
 		x.Override, x.Providers = ad.Extension.Override, ad.Extension.Providers
+	}
+	t.Head.Reading.IsContested = true // extensions are too rare to be worth a comparison
+	if isContextual && t.Context(t.contextKey(&ad.Body)).IsRemoved(from.Position) {
+		return
 	}
 	if current := t.Extension(ad.Provider, ad.ContextID); current == nil || t.isNewer(from, current.From) {
 		t.Write(facts.Entry{Op: facts.Extended, Extension: &x})

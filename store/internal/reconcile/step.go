@@ -11,7 +11,6 @@ import (
 // loadUnfinished makes the transaction's step continue the work that earlier ones have left.
 func (t *tx) loadUnfinished() error {
 	t.DirtyContexts(dirtyContextsPerStep)
-	t.mayAdvance = true
 	return nil
 }
 
@@ -33,9 +32,10 @@ func (t *tx) step() {
 	if head := &t.Head; !head.Reading.NeedsHead && head.Queued[rows.Unread]+head.Queued[rows.Unstored] == 0 {
 		head.Refill = false
 	}
-	if t.mayAdvance {
-		t.advanceCheckpoint()
+	if t.Head.Queued[rows.Unread]+t.Head.Queued[rows.Misplaced] == 0 {
+		t.Head.Reading.IsContested = false
 	}
+	t.advanceCheckpoint()
 	if t.afterStep != nil {
 		t.afterStep()
 	}
@@ -53,8 +53,9 @@ func (t *tx) correctPositions(budget *int) (done bool) {
 			tops = append(tops, a)
 		}
 	}
-	if len(tops) > 0 && t.Head.IsConverted {
-		t.readAgain() // the positions of migrated items are copies, which a correction would not reach
+	// A correction would neither reach the positions of migrated items, which are copies, nor bring back the addresses that have lost.
+	if len(tops) > 0 && (t.Head.IsConverted || t.Head.Reading.IsContested) {
+		t.readAgain()
 		return false
 	}
 	for _, a := range tops {
@@ -63,7 +64,6 @@ func (t *tx) correctPositions(budget *int) (done bool) {
 				return false
 			}
 			*budget--
-			t.mayAdvance = true
 			t.Write(facts.Entry{Op: facts.Read, Ad: a.ID, Previous: a.Previous, Kind: a.Kind, Context: a.Context, Position: a.Link()})
 		}
 	}

@@ -143,7 +143,6 @@ func (u *Upload) Commit() error {
 		if !t.Rows.Takes(u.publisher) {
 			return engine.ErrFrozen
 		}
-		t.finish(a)
 		a.SetUpload(rows.Upload{})
 		a.SetRefilling(false)
 		u.r.countOutcome(t, facts.Applied)

@@ -75,7 +75,6 @@ func (r *Reader) Record(w Walk) (recorded []Recorded, err error) {
 		if w.FromHead && len(ads) > 0 {
 			t.noteHead(w.Ads[0].CID)
 		}
-		t.mayAdvance = true
 		t.afterStep = func() {
 			for _, a := range ads {
 				recorded = append(recorded, t.recorded(a))
@@ -127,9 +126,10 @@ func (t *tx) read(ad Advertisement, isHead bool, registry *registry) (*factlog.A
 		e.Body = &ad.Body
 	}
 	isNew := !a.Read || a.Kind == facts.Unverified && ad.Kind != facts.Unverified
-	isFirstTime := !a.WasVerified && (a.Inherited == nil || a.Inherited.Outcome != facts.Applied)
+	wasVerified := a.WasVerified
 	if isNew {
 		t.Write(e)
+		t.retractEcho(a)
 	} else {
 		t.Restore(a, ad.CID, ad.Previous, e.Body)
 	}
@@ -141,7 +141,10 @@ func (t *tx) read(ad Advertisement, isHead bool, registry *registry) (*factlog.A
 	if isNew && ad.Kind == facts.Addition {
 		t.findItem(a)
 	}
-	if isNew && isFirstTime {
+	if isNew && ad.Kind == facts.Removal {
+		t.spareMigratedItems(a)
+	}
+	if isNew && !wasVerified && !t.wasAppliedBeforeMigration(a) {
 		t.findEchoes(a, &ad)
 	}
 	return a, nil
@@ -189,11 +192,10 @@ func (r *Reader) SawHead(publisher peer.ID, head cid.Cid) error {
 // noteHead makes a head the newest one, unless it is known to be stale.
 func (t *tx) noteHead(head cid.Cid) {
 	reading := &t.Head.Reading
-	reading.NeedsHead = false
-	t.mayAdvance = true
 	if !reading.Newest.Defined() || !t.placeOf(head).Before(t.placeOf(reading.Newest)) {
 		reading.Newest = head
 	}
+	reading.NeedsHead = t.isInheritedBacklog(reading.Newest)
 }
 
 // placeOf returns the position of an advertisement, even if no walk has read it. It returns the zero value if there is none.

@@ -29,6 +29,7 @@ const (
 	PrefixMember  = 'M' // M pub4 hash10 class pos12 name8  a member that is not in its ContextIndex; no value
 	PrefixDirty   = 'D' // D pub4 hash10                    a context that needs work; no value
 	PrefixQueue   = 'Q' // Q pub4 queue pos12 hash10        an advertisement that needs work; no value
+	PrefixUpload  = 'U' // U pub4 hash10                    an advertisement with an Upload; no value
 	PrefixSubject = 'F' // F hash10 op pub4                 the LogName of the newest Registered or Extended entry of a subject
 )
 
@@ -92,6 +93,11 @@ func AdPrefix(ad facts.AdID) []byte {
 // AdKey returns the key of an AdIndex row.
 func AdKey(publisher uint32, ad facts.AdID) []byte {
 	return binary.BigEndian.AppendUint32(AdPrefix(ad), publisher)
+}
+
+// UploadKey returns the key of the row that lists an advertisement's Upload.
+func UploadKey(publisher uint32, ad facts.AdID) []byte {
+	return append(LogKey(PrefixUpload, publisher), ad[:]...)
 }
 
 // ContextRowKey returns a context's key under PrefixMembers or PrefixDirty.
@@ -168,6 +174,8 @@ func ParseLogKey(k []byte) (p LogKeyParts, err error) {
 		p.Name.Segment = uint32(c.uintPart(4))
 	case PrefixEntry:
 		p.Name = c.namePart()
+	case PrefixUpload:
+		c.hash((*[facts.HashBytes]byte)(&p.Ad))
 	case PrefixMembers, PrefixDirty:
 		c.hash((*[facts.HashBytes]byte)(&p.Context))
 	case PrefixMember:

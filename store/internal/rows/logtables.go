@@ -40,10 +40,11 @@ type LogHead struct {
 	Purging   bool
 	Purged    LogName
 
-	Reset       segment.Time // the time of the newest Reset entry
-	Cancelled   segment.Time // the time of the newest Reset entry that cancels waivers
-	Inherited   facts.AdID   // the advertisement of the Inherited entry with IsCheckpoint; see also IsConverted
-	IsConverted bool         // the log has Inherited entries or migrated items
+	Reset        segment.Time // the time of the newest Reset entry
+	Cancelled    segment.Time // the time of the newest Reset entry that cancels waivers
+	Inherited    facts.AdID   // the advertisement of the Inherited entry with IsCheckpoint; see also IsConverted
+	IsConverted  bool         // the log has Inherited entries or migrated items
+	HasSynthetic bool         // a Read entry since the last Reset has a synthetic ID and a context
 	// Refill is true if the items of this store are to be fetched again when their advertisements are read after a Reset.
 	Refill bool
 
@@ -63,8 +64,12 @@ type Reading struct {
 	// Checkpoint is the newest advertisement such that it and all older ones are done. It never moves back, except to another branch.
 	Checkpoint     cid.Cid
 	CheckpointTime time.Time
-	// Awaited is the position of the addition that keeps Checkpoint from advancing, or zero if something else does.
-	Awaited facts.Position
+	// Awaited is the queued advertisement that keeps Checkpoint from advancing, if it is known. Any change of its place in the queues
+	// clears this field.
+	Awaited facts.AdID
+	// IsContested is true if several walks have offered different addresses or extended providers while a gap was open. The registry is
+	// then wrong if one of them turns out to have begun at a stale head.
+	IsContested bool
 	// Height is the number of advertisements up to Checkpoint. It is an estimate if the chain has forked, or while Checkpoint is behind.
 	Height uint64
 	// InheritedHeight is the part of Height that no walk has read, because it ended at an inherited checkpoint.
@@ -77,11 +82,11 @@ type Reading struct {
 }
 
 func (w *Reading) fields(c *codec) {
-	c.flags(&w.NeedsHead, &w.RefillFailed)
+	c.flags(&w.NeedsHead, &w.IsContested, &w.RefillFailed)
 	c.cid(&w.Newest)
 	c.cid(&w.Checkpoint)
 	c.time(&w.CheckpointTime)
-	c.position(&w.Awaited, 0)
+	c.hash((*[facts.HashBytes]byte)(&w.Awaited))
 	c.uvarint(&w.Height)
 	c.uvarint(&w.InheritedHeight)
 	c.cid(&w.LimitFrom)
@@ -89,7 +94,7 @@ func (w *Reading) fields(c *codec) {
 }
 
 func (w *LogHead) fields(c *codec) {
-	c.flags(&w.Purging, &w.Refill, &w.IsConverted)
+	c.flags(&w.Purging, &w.Refill, &w.IsConverted, &w.HasSynthetic)
 	c.clock(&w.Forgotten, 0)
 	w.Purged.fields(c)
 	c.clock(&w.Reset, 0)
