@@ -106,6 +106,7 @@ func (v *verifier) checkerFor(prefix byte) func(k, value []byte) error {
 		return v.logs.CheckRow
 	}
 	checks := map[byte]func(k, value []byte) error{
+		rows.PrefixConversion:    rows.CheckConversionRow,
 		rows.PrefixAbove:         v.checkChainRow,
 		rows.PrefixPending:       v.checkChainRow,
 		rows.PrefixScan:          v.checkChainRow,

@@ -2,9 +2,11 @@ package open
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"github.com/signpost-index/signpost/store/internal/bridge"
+	"github.com/signpost-index/signpost/store/internal/convert"
 	"github.com/signpost-index/signpost/store/internal/engine"
 	"github.com/signpost-index/signpost/store/internal/factlog"
 	"github.com/signpost-index/signpost/store/internal/reconcile"
@@ -12,7 +14,8 @@ import (
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// Segments is like Store, for the format in which each publisher has a log of facts. It sets cfg.Segments.
+// Segments is like Store, for the format in which each publisher has a log of facts. It sets cfg.Segments, and converts a
+// store of an older format before it returns.
 func Segments(cfg engine.Config) (*state.State, *reconcile.Reader, error) {
 	s, reader, _, err := Bridged(cfg)
 	return s, reader, err
@@ -41,6 +44,9 @@ func Bridged(cfg engine.Config) (*state.State, *reconcile.Reader, *bridge.Bridge
 	}
 	if err := s.Open(load, s.Reclaims, logs.Upkeep, reader.Task, reports.Task); err != nil {
 		return nil, nil, nil, err
+	}
+	if err := convert.Run(reader); err != nil {
+		return nil, nil, nil, errors.Join(err, s.Close())
 	}
 	t := s.CurrentCounts()
 	s.Config.Logger.Info("opened store", "dir", s.Config.Dir, "publishers", len(logs.Publishers()),

@@ -1,0 +1,192 @@
+package convert
+
+import (
+	"cmp"
+	"errors"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/signpost-index/signpost/store/internal/engine"
+	"github.com/signpost-index/signpost/store/internal/exchange"
+	"github.com/signpost-index/signpost/store/internal/rows"
+	"github.com/signpost-index/signpost/store/internal/state"
+)
+
+// oldChain is what the old rows say about a publisher's chain.
+type oldChain struct {
+	*state.Publisher
+	isFrozen bool
+	// leans is true if some of the chain's content is stored only for another publisher that serves the same advertisements.
+	leans bool
+
+	newest       rows.AdRef    // the newest advertisement with a row beyond the checkpoint
+	oldestQueued rows.Position // of the advertisements that await reprocessing; 0 if there is none
+	oldestSkip   rows.Position // of the advertisements whose content was skipped; 0 if there is none
+	newestJump   rows.Position // of the advertisements that became the checkpoint without a walk; 0 if there is none
+}
+
+// checkpoint returns the newest advertisement up to which the store has the content. The stored checkpoint also passes skipped content.
+func (o oldChain) checkpoint() rows.Stand {
+	at := rows.StandOf(o.Progress, o.Requests)
+	if o.isFrozen && o.Info.Frozen.Pos < at.Pos {
+		at = o.Info.Frozen
+	}
+	if o.Assignment.Role == rows.RoleHolder && o.Assignment.Stop.Pos < at.Pos {
+		at = o.Assignment.Stop
+	}
+	return at
+}
+
+// plan decides where the walks of a converted chain end. That is at the checkpoint, unless older work is unfinished.
+func (o oldChain) plan() rows.ChainPlan {
+	at := o.checkpoint()
+	p := rows.ChainPlan{
+		Checkpoint: at, Floor: at.Pos, FloorHeight: at.Height, Newest: cmp.Or(o.newest.Ad, o.Progress.Mark.Ad),
+		Resync: o.Requests.IsRepairing(), Retry: o.Requests.Ads,
+	}
+	if at.Ad.Defined() {
+		p.CheckpointTime = o.Progress.MarkTime
+	}
+	readAgainAbove := func(pos rows.Position) {
+		if pos < p.Floor {
+			p.Floor, p.FloorHeight = pos, o.Runs.At(pos).Height
+		}
+	}
+	readAgainFrom := func(pos rows.Position) {
+		if pos != 0 && pos <= p.Floor {
+			p.Floor, p.FloorHeight = pos-1, max(o.Runs.At(pos).Height, 1)-1
+		}
+	}
+	readAgainFrom(o.oldestSkip)
+	readAgainFrom(o.oldestQueued)
+	if o.Requests.Follow != nil {
+		readAgainAbove(o.Requests.Follow.Until.Pos)
+	}
+	if o.Requests.Fill != nil || len(o.Assignment.Lacks) > 0 {
+		readAgainAbove(0)
+	}
+	if o.leans { // a log must have items of its own, because they would otherwise expire with the other publisher
+		readAgainAbove(o.newestJump)
+	}
+	p.NeedsHead = p.Floor < o.Progress.Mark.Pos || o.newest.Ad.Defined() || o.Progress.Scans > 0 || o.Progress.Again > 0
+	return p
+}
+
+// writePlans stores the plan of each chain, and returns the time of the store's last write.
+//
+// That is the latest time in the ledger and the checkpoints, because every change of content also writes one of those. The times of the
+// files would not do, because a copy or a restore changes them.
+func (c *converter) writePlans() (lastWrite time.Time, err error) {
+	chains := make(map[peer.ID]*oldChain)
+	c.s.View(func(v state.View) {
+		for publisher, p := range v.Publishers() {
+			chains[publisher] = &oldChain{Publisher: p, isFrozen: v.Frozen()}
+			lastWrite = later(lastWrite, p.Progress.MarkTime)
+		}
+	})
+	lastOutcome, err := c.surveyLedger(chains)
+	if err := errors.Join(err, c.surveyLeaning(chains)); err != nil {
+		return time.Time{}, err
+	}
+	for publishers := range slices.Chunk(slices.Collect(maps.Keys(chains)), c.stepRows()) {
+		_, err := c.s.Update(func(t *state.Tx) error {
+			for _, publisher := range publishers {
+				chain := chains[publisher]
+				err := c.surveyQueues(publisher, chain)
+				if err := errors.Join(err, t.Set(planKey(publisher), rows.Encode(new(chain.plan())))); err != nil {
+					return err
+				}
+			}
+			return nil
+		})
+		if err != nil {
+			return time.Time{}, err
+		}
+	}
+	lastWrite = later(lastWrite, lastOutcome)
+	if now := time.Now(); lastWrite.Before(earliestWrite) || lastWrite.After(now) {
+		return now, nil
+	}
+	return lastWrite, nil
+}
+
+// earliestWrite precedes all releases. An earlier time comes from a clock that was not set, and could be taken for an inherited position.
+var earliestWrite = time.Date(2020, 1, 1, 0, 0, 0, 0, time.UTC)
+
+func later(a, b time.Time) time.Time {
+	if b.After(a) {
+		return b
+	}
+	return a
+}
+
+// surveyLedger reads the whole ledger, and returns the time of its newest row.
+func (c *converter) surveyLedger(chains map[peer.ID]*oldChain) (newest time.Time, err error) {
+	err = engine.ScanPrefix(c.s.Rows, []byte{rows.PrefixLedger}, func(_, v []byte) error {
+		w, err := rows.Decode[rows.Ledger](v)
+		if err != nil {
+			return err
+		}
+		newest = later(newest, w.Time)
+		isJump := w.Outcome() == exchange.OutcomeMarkedDone || w.Reason == exchange.ImportedReason
+		if !isJump && w.Verdict != rows.SkippedFrozen {
+			return nil
+		}
+		publisher, err := c.s.Peers.Name(c.s.Rows, w.Publisher)
+		switch chain := chains[publisher]; {
+		case chain == nil || w.Pos <= chain.Progress.Epoch:
+		case isJump:
+			chain.newestJump = max(chain.newestJump, w.Pos)
+		case chain.oldestSkip == 0 || w.Pos < chain.oldestSkip:
+			chain.oldestSkip = w.Pos
+		}
+		return err
+	})
+	return newest, err
+}
+
+func (c *converter) surveyLeaning(chains map[peer.ID]*oldChain) error {
+	return engine.ScanPrefix(c.s.Rows, []byte{rows.PrefixLeans}, func(k, _ []byte) error {
+		_, publisher, err := rows.ParseLeansKey(k)
+		if chain := chains[publisher]; chain != nil {
+			chain.leans = true
+		}
+		return err
+	})
+}
+
+// surveyQueues reads the ends of a publisher's lists of advertisements.
+func (c *converter) surveyQueues(publisher peer.ID, chain *oldChain) error {
+	var errs []error
+	for _, prefix := range []byte{rows.PrefixAbove, rows.PrefixPending} {
+		start := rows.PeerKey(prefix, publisher)
+		errs = append(errs, engine.ScanBack(c.s.Rows, start, rows.KeyEnd(start), func(k, v []byte) error {
+			ad, err := rows.DecodeAd(k, v)
+			if ad.Pos > chain.newest.Pos {
+				chain.newest = ad.AdRef
+			}
+			return cmp.Or(err, engine.ErrStop)
+		}))
+	}
+	errs = append(errs, engine.ScanPrefix(c.s.Rows, rows.PeerKey(rows.PrefixAgain, publisher), func(k, v []byte) error {
+		ad, err := rows.DecodeAd(k, v)
+		chain.oldestQueued = ad.Pos
+		return cmp.Or(err, engine.ErrStop)
+	}))
+	return errors.Join(errs...)
+}
+
+func planKey(publisher peer.ID) []byte { return []byte(rows.PrefixChainPlan + publisher) }
+
+func publisherOfPlan(key []byte) peer.ID { return peer.ID(key[len(rows.PrefixChainPlan):]) }
+
+func (c *converter) loadPlans() error {
+	c.plans = make(map[peer.ID]rows.ChainPlan)
+	return engine.ScanPrefix(c.s.Rows, []byte(rows.PrefixChainPlan), func(k, v []byte) (err error) {
+		c.plans[publisherOfPlan(k)], err = rows.Decode[rows.ChainPlan](v)
+		return err
+	})
+}
