@@ -129,10 +129,15 @@ func (s releasedSet) unpack(t testing.TB, kind, dir string) {
 // chain returns a publisher that serves the named chain from dir/chains at a new address.
 func (s releasedSet) chain(t testing.TB, dir, name string) *harness.Chain {
 	t.Helper()
-	chains := filepath.Join(dir, "chains")
+	return releasedChain(t, filepath.Join(dir, "chains"), name, s.IDs[name], s.Heads[name])
+}
+
+// releasedChain returns a publisher that serves the blocks that saveChain has written to chains/name. It must have the given ID.
+func releasedChain(t testing.TB, chains, name string, id peer.ID, head string) *harness.Chain {
+	t.Helper()
 	c := harness.NewChain(t, name)
-	if c.ID != s.IDs[name] {
-		t.Fatalf("%s is %s, and was %s when the data was written", name, c.ID, s.IDs[name])
+	if c.ID != id {
+		t.Fatalf("%s is %s, and was %s when the data was written", name, c.ID, id)
 	}
 	files, err := os.ReadDir(filepath.Join(chains, name))
 	if err != nil {
@@ -145,7 +150,7 @@ func (s releasedSet) chain(t testing.TB, dir, name string) *harness.Chain {
 		}
 		c.Mem.PutCID(parseCID(t, f.Name()), b)
 	}
-	c.SetHead(parseCID(t, s.Heads[name]))
+	c.SetHead(parseCID(t, head))
 	return c
 }
 
