@@ -43,7 +43,7 @@
 //
 // A failure prints its seed and a minimized script, and the flag -save writes its log to a directory. Add the script to testdata to
 // make it a regression test, which CI runs. Of the scripts, make test runs only those in testdata/basic, and only make soak runs those in
-// testdata/soak.
+// testdata/soak. Each script and scenario also needs a line in kinds.txt, which says whether it checks a promise or a mechanism.
 //
 // A seed determines the steps, the identities and the latencies, but not the scheduling of goroutines or the daemons' own random
 // numbers, so it may take several runs to reproduce a failure.
