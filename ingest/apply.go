@@ -74,7 +74,7 @@ func (l *lane) scheduleRetry(j job, err error, k errorKind) time.Time {
 		first, most = l.i.cfg.RetryMin, l.i.cfg.RetryMin
 	}
 	t := nextTrouble(j.Trouble, err, k, now, first, most)
-	if err := l.i.cfg.Store.SetTrouble(l.publisher, j.AdRef, t); err != nil {
+	if err := l.setTrouble(j, t); err != nil {
 		l.stop(err)
 		return now
 	}
@@ -82,6 +82,13 @@ func (l *lane) scheduleRetry(j job, err error, k errorKind) time.Time {
 	l.i.log.Log(l.w.ctx, level, "ad will be retried", "publisher", l.publisher, "ad", j.Ad,
 		"in", time.Until(t.Next), "attempts", t.Attempts, "err", err)
 	return l.recordDelay(t.Next, err)
+}
+
+func (l *lane) setTrouble(j job, t store.Trouble) error {
+	if l.i.reader != nil {
+		return l.i.reader.SetTrouble(l.publisher, j.Ad, t)
+	}
+	return l.i.cfg.Store.SetTrouble(l.publisher, j.AdRef, t)
 }
 
 // recordDelay counts a delayed ad in the metrics and stores err as the publisher's last error. It returns retryAt
@@ -100,7 +107,7 @@ func (l *lane) recordDelay(retryAt time.Time, err error) time.Time {
 func (l *lane) apply(ctx context.Context, j job) (err error) {
 	ctx, span := l.i.span(ctx, "apply ad", "ad", j.Ad)
 	defer func() { endSpan(span, err) }()
-	if j.ad == nil {
+	if j.ad == nil && (l.i.reader == nil || l.i.cfg.Mirror != nil) {
 		l.releaseCPU()
 		var block []byte
 		if j.ad, block, err = l.loadAd(ctx, j.Ad); err != nil {
@@ -109,12 +116,23 @@ func (l *lane) apply(ctx context.Context, j job) (err error) {
 		j.raw = l.i.toMirror(block)
 		l.i.cfg.Recent.AddBlock(l.publisher, j.Ad, block)
 	}
+	if j.ad == nil && j.Trouble.Attempts > 0 && !l.hasServed() {
+		// Entries are given up only while the publisher serves other blocks. The ad shows whether it does.
+		l.releaseCPU()
+		if _, _, err := l.loadAd(ctx, j.Ad); err != nil && kindOf(err) == kindTransport {
+			return err
+		}
+	}
 	l.entries = j.entries
 	l.st.current(j.Ad)
 	start := time.Now()
-	verdict, mhs, err := l.applyAd(ctx, j)
+	applyAd := l.applyAd
+	if l.i.reader != nil {
+		applyAd = l.storeAddition
+	}
+	verdict, mhs, err := applyAd(ctx, j)
 	for l.shouldRestart(ctx, err) {
-		verdict, mhs, err = l.applyAd(ctx, j)
+		verdict, mhs, err = applyAd(ctx, j)
 	}
 	if no, ok := errors.AsType[*rejection](err); ok {
 		return l.reject(j, no)
@@ -169,6 +187,9 @@ func (l *lane) giveUp(j job, no *rejection) error {
 // reject commits the rejection of an ad, with its reason. An ad without a valid provider is recorded under its
 // publisher.
 func (l *lane) reject(j job, no *rejection) error {
+	if l.i.reader != nil {
+		return l.rejectAddition(j, no)
+	}
 	l.i.log.Warn("ad rejected", "publisher", l.publisher, "ad", j.Ad, "err", no)
 	bare := *cmp.Or(j.ad, &schema.Advertisement{})
 	provider, err := bare.ProviderID()
@@ -326,7 +347,26 @@ func (s *session) commit(j job, provider peer.ID, e store.Effect) error {
 // putEntries fetches and stores the entries that are not stored yet, and commits the ad. It returns the number of
 // multihashes read.
 func (l *lane) putEntries(ctx context.Context, j job, w *store.AdWriter, plan store.Plan) (int, error) {
-	from := decodeEntriesCursor(plan.Cursor, j.ad.Entries)
+	n, err := l.copyEntries(ctx, j, j.ad.Entries, plan.Cursor, w, func() error {
+		_, err := w.Commit(plan.Effect)
+		return err
+	})
+	if err == nil {
+		l.countRepeated(w, n)
+	}
+	return n, err
+}
+
+// entriesWriter receives the multihashes of one ad.
+type entriesWriter interface {
+	Put(mhs []multihash.Multihash) error
+	PutTo(mhs []multihash.Multihash, cursor []byte) error
+}
+
+// copyEntries fetches the entries below root that follow cursor, passes them to w, and then calls commit. It returns the number of
+// multihashes read.
+func (l *lane) copyEntries(ctx context.Context, j job, root cid.Cid, cursor []byte, w entriesWriter, commit func() error) (int, error) {
+	from := decodeEntriesCursor(cursor, root)
 	if from.chunks > 0 {
 		l.i.log.Info("resuming ad", "publisher", l.publisher, "ad", j.Ad, "chunks", from.chunks)
 	}
@@ -334,7 +374,7 @@ func (l *lane) putEntries(ctx context.Context, j job, w *store.AdWriter, plan st
 		return 0, err
 	}
 	if from.chunks == 0 {
-		l.file = l.startMirrorFile(j, j.ad.Entries)
+		l.file = l.startMirrorFile(j, root)
 	} else {
 		l.file = &mirrorFiles{l: l, ad: j.Ad} // a resumed ad can be read from the mirror, but not written to it
 	}
@@ -359,9 +399,8 @@ func (l *lane) putEntries(ctx context.Context, j job, w *store.AdWriter, plan st
 		return n, err
 	}
 	l.i.stages.fetched(j.Ad)
-	if _, err = w.Commit(plan.Effect); err == nil {
+	if err = commit(); err == nil {
 		l.file.commit()
-		l.countRepeated(w, n)
 	}
 	return n, err
 }

@@ -47,7 +47,11 @@ func (w *walk) flush(ctx context.Context, walkComplete bool) error {
 	}
 	s.feed.beginWrite()
 	found := len(jobs)
-	jobs, err := w.record(ctx, jobs, walkComplete)
+	record := w.record
+	if s.i.reader != nil {
+		record = w.recordInLog
+	}
+	jobs, err := record(ctx, jobs, walkComplete)
 	if err == nil {
 		jobs, err = w.applyWithoutEntries(ctx, jobs)
 		if !walkComplete || w.streams || len(jobs) < found { // a short walk is cheap to repeat, and its lanes flush anyway
@@ -100,7 +104,7 @@ func (w *walk) record(ctx context.Context, jobs []job, walkComplete bool) ([]job
 	others := jobs[:0]
 	for n, j := range jobs {
 		if applied[n] {
-			w.lane.reportRemoval(ctx, j)
+			w.lane.reportApplied(ctx, j)
 		} else {
 			others = append(others, j)
 		}
@@ -124,8 +128,8 @@ func (l *lane) verifyRemoval(ctx context.Context, ad *schema.Advertisement) (*st
 	return &store.Removal{Provider: provider, ContextID: ad.ContextID, Addrs: validAddrs(ad.Addresses)}, nil
 }
 
-// reportRemoval passes a removal that the store has applied on to the mirror, the sync status, the metrics, the trace and the log.
-func (l *lane) reportRemoval(ctx context.Context, j job) {
+// reportApplied passes an ad that a walk has applied on to the mirror, the sync status, the metrics, the trace and the log.
+func (l *lane) reportApplied(ctx context.Context, j job) {
 	_, span := l.i.span(ctx, "apply ad", "ad", j.Ad)
 	defer span.End()
 	span.SetAttributes(attribute.String("signpost.verdict", store.Applied.String()), attribute.Int("signpost.multihashes", 0))
@@ -140,6 +144,9 @@ func (l *lane) reportRemoval(ctx context.Context, j job) {
 // applyWithoutEntries finishes the ads that need no entries, and returns the other jobs. Those ads are the removals that record has not
 // applied, and the ads whose content a previous owner has.
 func (w *walk) applyWithoutEntries(ctx context.Context, jobs []job) ([]job, error) {
+	if w.s.i.reader != nil {
+		return jobs, nil // the log has applied all but the multihashes
+	}
 	defer w.lane.releaseCPU()
 	spans := w.s.i.cfg.Store.Bulk
 	others := jobs[:0]

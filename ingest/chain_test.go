@@ -241,6 +241,13 @@ func openNodeOn(t testing.TB, cfg store.Config, mayPublish func(id, provider pee
 	return n
 }
 
+// rangesOnly skips a test of a mechanism that a log of facts does not have.
+func rangesOnly(t *testing.T, why string) {
+	if store.Segments {
+		t.Skip(why)
+	}
+}
+
 func testLogger(t testing.TB) *slog.Logger {
 	if !testing.Verbose() {
 		return slog.New(slog.DiscardHandler)

@@ -120,8 +120,8 @@ func TestPowerLossAnywhere(t *testing.T) {
 	n.wantGone(removed)
 }
 
-// TestPowerLossLeavesNoRemovalPending simulates a power loss whenever the indexer validates an advertisement. The indexer reports the
-// recorded advertisements as read, so their removals must not be left to the backlog.
+// TestPowerLossLeavesNoRemovalPending simulates a power loss whenever the indexer validates an advertisement or fetches a block. The
+// indexer reports the recorded advertisements as read, so their removals must not be left to the backlog.
 func TestPowerLossLeavesNoRemovalPending(t *testing.T) {
 	c := newTestChain(t)
 	fs := vfs.NewCrashableMem()
@@ -140,6 +140,10 @@ func TestPowerLossLeavesNoRemovalPending(t *testing.T) {
 		return true
 	}
 	n = openNodeOn(t, store.Config{Dir: "data", FS: fs, MemoryBytes: 64 << 20}, crash, c)
+	c.setFault(func(cid.Cid, ipnihttp.Hint) error { // a log validates a whole batch first, so it needs these later moments
+		crash("", "")
+		return nil
+	})
 	first, second := testMultihashes(t, "first", 1), testMultihashes(t, "second", 1)
 	c.put("first", first)
 	c.put("second", second)
@@ -242,8 +246,12 @@ func TestPowerLossResumesLargeAd(t *testing.T) {
 		t.Errorf("counts %+v %v", got, err)
 	}
 	// Only the ad and the last 12 chunks may be fetched again, because the last durable cursor is at chunk 18.
-	if again := c.timesAskedAll() - before; again != 13 {
-		t.Errorf("%d blocks fetched after the power came back, want 13", again)
+	want := 13
+	if store.Segments {
+		want = 12 // the log has the ad
+	}
+	if again := c.timesAskedAll() - before; again != want {
+		t.Errorf("%d blocks fetched after the power came back, want %d", again, want)
 	}
 }
 

@@ -54,10 +54,14 @@ func TestFrozenStoreFetchesNoEntries(t *testing.T) {
 	load := func() bool {
 		var jobs []job
 		for _, ad := range ads {
-			jobs = append(jobs, job{PendingAd: store.PendingAd{AdRef: store.AdRef{Ad: ad}}})
+			loaded, _, err := s.loadAd(t.Context(), ad)
+			if err != nil {
+				t.Fatal(err)
+			}
+			jobs = append(jobs, job{PendingAd: store.PendingAd{AdRef: store.AdRef{Ad: ad}}, entriesLink: loaded.Entries})
 		}
 		(&lane{session: s}).load(t.Context(), jobs)
-		if jobs[0].ad == nil || jobs[1].ad == nil {
+		if !store.Segments && (jobs[0].ad == nil || jobs[1].ad == nil) {
 			t.Fatal("the ads did not come")
 		}
 		return jobs[0].entries != nil

@@ -6,7 +6,10 @@ import (
 	"sync"
 	"time"
 
+	"github.com/ipfs/go-cid"
+
 	"github.com/signpost-index/signpost/ingest/schema"
+	"github.com/signpost-index/signpost/internal/content/facts"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -25,12 +28,20 @@ const (
 // job is one ad to be applied.
 type job struct {
 	store.PendingAd
-	ad    *schema.Advertisement // nil if not fetched yet
-	raw   []byte                // the ad's block, if it is to be mirrored
-	bytes int                   // size of the ad's block, for maxFreshBytes
+	at          facts.Position        // the position in a log of facts; zero if the store keeps none
+	entriesLink cid.Cid               // from the log, so that the ad need not be fetched again
+	ad          *schema.Advertisement // nil if not fetched yet
+	raw         []byte                // the ad's block, if it is to be mirrored
+	bytes       int                   // size of the ad's block, for maxFreshBytes
 
 	entries []byte // the first entries block; nil if not fetched yet
 }
+
+// place returns the ad's position, which identifies it in the feed.
+func (j *job) place() facts.Position { return cmp.Or(j.at, facts.InheritedPosition(uint64(j.Pos))) }
+
+// backlogReader returns the ads of a backlog that follow the given one, which is the zero job for the first page.
+type backlogReader func(again bool, after job, limit int) ([]job, error)
 
 // feedState is the phase of a session's feed.
 type feedState int
@@ -51,14 +62,14 @@ const (
 //
 // A feed is safe for concurrent use by the session's scanner and lanes.
 type feed struct {
-	read       func(again bool, after store.Position, limit int) ([]store.PendingAd, error)
+	read       backlogReader
 	sliceEnded func() bool // reports whether the session's time slice has ended
 
 	mu         sync.Mutex
 	changed    chan struct{} // closed and replaced to wake the goroutines waiting for ads
 	drained    chan struct{} // closed when the feed closes
 	state      feedState
-	busy       map[store.Position]*busyAd
+	busy       map[facts.Position]*busyAd
 	writing    bool // a walk is writing ads to disk; suspends backlog reads
 	fresh      []job
 	freshBytes int
@@ -80,12 +91,12 @@ type busyAd struct {
 // backlogPass is one scan over the ads that wait on disk. They are stored in two lists, the backlogs. The pass first
 // reads the backlog of ads that were never applied, and then the backlog of ads to reprocess.
 type backlogPass struct {
-	page    []store.PendingAd // ads read from the store but not yet examined, sorted by position
-	again   bool              // the pass is reading the backlog of ads to reprocess
-	after   store.Position    // position of the last ad read from the current backlog
-	ended   bool              // both backlogs have been read
-	hurried bool              // ignore retry times
-	next    time.Time         // earliest retry time of the ads left on disk; zero if there are none
+	page    []job     // ads read from the store but not yet examined, sorted by position
+	again   bool      // the pass is reading the backlog of ads to reprocess
+	after   job       // the last ad read from the current backlog
+	ended   bool      // both backlogs have been read
+	hurried bool      // ignore retry times
+	next    time.Time // earliest retry time of the ads left on disk; zero if there are none
 }
 
 // noteRetry records that an ad remains on disk, to be retried at the given time.
@@ -97,21 +108,20 @@ func (p *backlogPass) noteRetry(due time.Time) {
 
 // drop removes a finished ad from p.page, so that it is not handed out again. The page may have been read from the
 // store before the ad was finished.
-func (p *backlogPass) drop(done store.PendingAd) {
-	n, found := slices.BinarySearchFunc(p.page, done.Pos,
-		func(a store.PendingAd, pos store.Position) int { return cmp.Compare(a.Pos, pos) })
+func (p *backlogPass) drop(done job) {
+	n, found := slices.BinarySearchFunc(p.page, done.place(), func(j job, at facts.Position) int { return j.place().Compare(at) })
 	if found && p.page[n].Again == done.Again {
 		p.page = slices.Delete(p.page, n, n+1)
 	}
 }
 
-func newFeed(read func(bool, store.Position, int) ([]store.PendingAd, error), sliceEnded func() bool) *feed {
+func newFeed(read backlogReader, sliceEnded func() bool) *feed {
 	return &feed{
 		read:       read,
 		sliceEnded: sliceEnded,
 		changed:    make(chan struct{}),
 		drained:    make(chan struct{}),
-		busy:       make(map[store.Position]*busyAd),
+		busy:       make(map[facts.Position]*busyAd),
 	}
 }
 
@@ -163,7 +173,7 @@ func (f *feed) push(jobs []job, atFront bool) {
 func (f *feed) claim(j job) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.busy[j.Pos] = &busyAd{}
+	f.busy[j.place()] = &busyAd{}
 }
 
 // inProgress returns the number of ads that are being applied, and a channel that is closed at the latest when none is left.
@@ -181,8 +191,8 @@ func (f *feed) putBack(jobs []job) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for _, j := range jobs {
-		f.missed = f.missed || f.busy[j.Pos].noted
-		delete(f.busy, j.Pos)
+		f.missed = f.missed || f.busy[j.place()].noted
+		delete(f.busy, j.place())
 		f.freshBytes += j.bytes
 	}
 	f.fresh = append(f.fresh, jobs...)
@@ -205,7 +215,7 @@ func (f *feed) noteOnDisk(again ...store.AdRef) {
 	defer f.mu.Unlock()
 	f.missed = true
 	for _, ad := range again {
-		if b := f.busy[ad.Pos]; b != nil {
+		if b := f.busy[facts.InheritedPosition(uint64(ad.Pos))]; b != nil {
 			b.noted = true
 		}
 	}
@@ -253,7 +263,7 @@ func (f *feed) next(maxBatch int) (jobs []job, wait <-chan struct{}) {
 		f.fresh[0] = job{} // let the blocks be garbage collected
 		f.fresh = f.fresh[1:]
 		f.freshBytes -= j.bytes
-		f.busy[j.Pos] = &busyAd{again: j.Again}
+		f.busy[j.place()] = &busyAd{again: j.Again}
 		jobs = append(jobs, j)
 	}
 	for more := len(jobs) == 0; more && len(jobs) < maxBatch; {
@@ -299,7 +309,7 @@ func (f *feed) fromBacklog() (job, bool, error) {
 		for len(f.pass.page) > 0 {
 			a := f.pass.page[0]
 			f.pass.page = f.pass.page[1:]
-			if b := f.busy[a.Pos]; b != nil {
+			if b := f.busy[a.place()]; b != nil {
 				b.noted = b.noted || b.again != a.Again // the ad has moved between the pending and reprocessing backlogs
 				continue
 			}
@@ -307,8 +317,8 @@ func (f *feed) fromBacklog() (job, bool, error) {
 				f.pass.noteRetry(a.Trouble.Next)
 				continue
 			}
-			f.busy[a.Pos] = &busyAd{again: a.Again}
-			return job{PendingAd: a}, true, nil
+			f.busy[a.place()] = &busyAd{again: a.Again}
+			return a, true, nil
 		}
 		if f.writing || f.pass.ended && !f.missed {
 			f.overflowed = f.overflowed && f.writing
@@ -332,9 +342,9 @@ func (f *feed) readPage() error {
 	}
 	p.page = page
 	if len(page) == backlogPage {
-		p.after = page[len(page)-1].Pos
+		p.after = page[len(page)-1]
 	} else { // end of this backlog
-		p.ended, p.again, p.after = p.again, true, 0
+		p.ended, p.again, p.after = p.again, true, job{}
 	}
 	return nil
 }
@@ -343,9 +353,9 @@ func (f *feed) readPage() error {
 func (f *feed) done(j job, retryAt time.Time) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	noted := f.busy[j.Pos].noted
-	delete(f.busy, j.Pos)
-	f.pass.drop(j.PendingAd)
+	noted := f.busy[j.place()].noted
+	delete(f.busy, j.place())
+	f.pass.drop(j)
 	f.missed = f.missed || noted
 	if !retryAt.IsZero() {
 		f.pass.noteRetry(retryAt)

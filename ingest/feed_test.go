@@ -16,11 +16,22 @@ func (f *feed) one() (j job, ok bool, wait <-chan struct{}) {
 	return jobs[0], true, nil
 }
 
+// asJobs adapts a function that reads a backlog from a store.
+func asJobs(read func(again bool, after store.Position, limit int) ([]store.PendingAd, error)) backlogReader {
+	return func(again bool, after job, limit int) (jobs []job, err error) {
+		ads, err := read(again, after.Pos, limit)
+		for _, ad := range ads {
+			jobs = append(jobs, job{PendingAd: ad})
+		}
+		return jobs, err
+	}
+}
+
 // TestFeedOfAnEndlessWalkStaysSmall checks that the feed (the queue of ads to apply) forgets applied ads while a long chain walk is still
 // running.
 func TestFeedOfAnEndlessWalkStaysSmall(t *testing.T) {
 	read := func(bool, store.Position, int) ([]store.PendingAd, error) { return nil, nil }
-	f := newFeed(read, func() bool { return false })
+	f := newFeed(asJobs(read), func() bool { return false })
 	for n := range 100_000 {
 		j := job{PendingAd: store.PendingAd{AdRef: store.AdRef{Pos: store.Position(1<<40 - n)}}, bytes: 500}
 		f.beginWrite()
@@ -51,7 +62,7 @@ func TestFeedGivesNoAdOfThePageTwice(t *testing.T) {
 		}
 		return page, nil
 	}
-	f := newFeed(read, func() bool { return false })
+	f := newFeed(asJobs(read), func() bool { return false })
 	first, ok, _ := f.one()
 	if !ok || first.Pos != 1 {
 		t.Fatalf("first %+v", first)
@@ -95,7 +106,7 @@ func TestFeedGivesAnAdThatIsNotedWhileBusy(t *testing.T) {
 		}
 		return []store.PendingAd{ad}, nil
 	}
-	f := newFeed(read, func() bool { return false })
+	f := newFeed(asJobs(read), func() bool { return false })
 	j, ok, _ := f.one()
 	if !ok {
 		t.Fatal("the ad is not given")
@@ -121,7 +132,7 @@ func TestFeedGivesNoAdThatAWalkIsWriting(t *testing.T) {
 		}
 		return disk, nil
 	}
-	f := newFeed(read, func() bool { return false })
+	f := newFeed(asJobs(read), func() bool { return false })
 	f.beginWrite()
 	if j, ok, wait := f.one(); ok || wait == nil {
 		t.Fatalf("ad %d is given before it is pushed, or the lane ends", j.Pos)
@@ -140,7 +151,7 @@ func TestFeedGivesNoAdThatAWalkIsWriting(t *testing.T) {
 // another lane is busy. They must exit once the feed is empty.
 func TestFeedClosesOnceNothingIsLeft(t *testing.T) {
 	read := func(bool, store.Position, int) ([]store.PendingAd, error) { return nil, nil }
-	f := newFeed(read, func() bool { return false })
+	f := newFeed(asJobs(read), func() bool { return false })
 	wantState := func(state feedState, when string) {
 		t.Helper()
 		if _, ok, wait := f.one(); ok || (wait == nil) != (state == feedClosed) || f.state != state {
@@ -174,7 +185,7 @@ func TestAnnounceDuringAttemptCausesRetry(t *testing.T) {
 		}
 		return []store.PendingAd{ad}, nil
 	}
-	f := newFeed(read, func() bool { return false })
+	f := newFeed(asJobs(read), func() bool { return false })
 	f.skipBackoff()
 	j, ok, _ := f.one()
 	if !ok {

@@ -13,7 +13,7 @@ import (
 // flushUnlessForked is like flush for a walk that has not reached a known ad. If the chain has forked at one of the loaded ads, it ends the
 // walk there and reports that; see store.ForkFinder.
 func (w *walk) flushUnlessForked(ctx context.Context, walkComplete bool) (ended bool, err error) {
-	if find := w.s.i.cfg.Store.FindFork.Load(); find != nil && len(w.jobs) > 0 {
+	if find := w.s.i.cfg.Store.FindFork.Load(); find != nil && len(w.jobs) > 0 && w.s.i.reader == nil {
 		ads := make([]cid.Cid, len(w.jobs))
 		for i, j := range w.jobs {
 			ads[i] = j.Ad

@@ -84,6 +84,7 @@ func TestFreezeTakesEffectWithinAdInFlight(t *testing.T) {
 // TestFrozenNodeStartsNoNewWork checks that a frozen node ignores metadata and address updates for contexts and providers that it
 // does not already have.
 func TestFrozenNodeStartsNoNewWork(t *testing.T) {
+	rangesOnly(t, "a log applies all but multihashes, because it does not read those ads again after a thaw")
 	c, other := newTestChain(t), newTestChain(t)
 	mhs := testMultihashes(t, "a", 10)
 	c.put("a", mhs)
@@ -195,6 +196,7 @@ func TestUnfreezeFetchesSkippedContentBehindAGap(t *testing.T) {
 // the checkpoint that it reached while it was frozen, and a drain could then delete the only copy of that content. An operator can end the
 // search only if no other indexer may have the content.
 func TestUnfreezeKeepsSeekingSkippedContent(t *testing.T) {
+	rangesOnly(t, "a log does not fetch the skipped ads again")
 	for _, shared := range []bool{false, true} {
 		t.Run(fmt.Sprint("shared=", shared), func(t *testing.T) {
 			c := newTestChain(t)

@@ -100,6 +100,7 @@ type Ingester struct {
 	metrics *ingestMetrics
 	tracer  trace.Tracer
 
+	reader    *store.Reader // nil unless the store keeps logs of facts; see logwalk.go
 	inventory store.Inventory
 	diskQuota store.Quota
 
@@ -174,6 +175,7 @@ func Open(cfg Config) (*Ingester, error) {
 		cfg:             cfg,
 		log:             cfg.Logger,
 		metrics:         m,
+		reader:          cfg.Store.Reader,
 		inventory:       inventory,
 		diskQuota:       inventory.Quota(),
 		tracer:          cfg.Tracers.Tracer("github.com/signpost-index/signpost/ingest"),

@@ -79,6 +79,10 @@ func (l *lane) load(ctx context.Context, jobs []job) {
 		return
 	}
 	l.releaseCPU()
+	if l.i.reader != nil {
+		l.loadEntries(ctx, jobs)
+		return
+	}
 	var cids []cid.Cid
 	for _, j := range jobs {
 		if j.ad == nil {

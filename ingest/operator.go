@@ -44,6 +44,9 @@ func busyIfFull(err error) error {
 // Skipping a gap also treats all older ads as done, except for those that the indexer has already found. If the gap blocks the
 // reprocessing of the chain, the older ads are not reprocessed.
 func (i *Ingester) Skip(publisher peer.ID, ad cid.Cid, reason string) error {
+	if i.reader != nil {
+		return i.skipInLog(publisher, ad, reason)
+	}
 	ref, gap, err := i.findSkippable(publisher, ad)
 	if blocked := i.reprocessing().Gap(publisher); errors.Is(err, ErrNotPending) && ad.Defined() && blocked.Ad == ad {
 		return i.skipReprocessing(publisher, blocked, reason)

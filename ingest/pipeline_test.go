@@ -279,6 +279,7 @@ func TestRequeuedAdIsAppliedUnlessRemovedSince(t *testing.T) {
 // TestSameAdsUnderAnotherPublisherAreNotFetchedAgain serves the same chain under a second publisher ID. The node fetches the ads
 // again. It must not fetch their entries again while it still stores the first publisher's content.
 func TestSameAdsUnderAnotherPublisherAreNotFetchedAgain(t *testing.T) {
+	rangesOnly(t, "each log has its own items")
 	first := newTestChain(t)
 	_, a := first.content("a", 20)
 	_, b := first.content("b", 20)

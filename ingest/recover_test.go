@@ -10,8 +10,10 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
+	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
 
+	"github.com/signpost-index/signpost/ingest/ipnisync/ipnihttp"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -99,12 +101,20 @@ func TestRecoveryLeavesNoGapInRunningSync(t *testing.T) {
 	held, release := make(chan struct{}), make(chan struct{})
 	var asked atomic.Int32
 	mayPublish := func(id, provider peer.ID) bool {
-		if asked.Add(1) == 3 { // mayPublish is called twice per ad, so this is the start of the second ad
+		if asked.Add(1) == 3 && !store.Segments { // mayPublish is called twice per ad, so this is the start of the second ad
 			close(held)
 			<-release
 		}
 		return id == provider
 	}
+	var fetched atomic.Int32
+	c.setFault(func(cid.Cid, ipnihttp.Hint) error { // a log has verified both ads before it stores either
+		if store.Segments && fetched.Add(1) == 5 { // after both ads, and the two chunks of the first
+			close(held)
+			<-release
+		}
+		return nil
+	})
 	cfg, broken := failing()
 	n := openNodeOn(t, cfg, mayPublish, c)
 	n.i.maxLanes = 1

@@ -251,6 +251,7 @@ func TestReindexOfTrimmedChainIsIncomplete(t *testing.T) {
 // TestReindexIsIncompleteWithoutOlderRange covers an indexer that stores two separate ranges of a chain, because another indexer owned the
 // publisher in between. A resync does not restore the older range, so the reindex must stay incomplete.
 func TestReindexIsIncompleteWithoutOlderRange(t *testing.T) {
+	rangesOnly(t, "a log has no ranges")
 	c := newTestChain(t)
 	r := &reindexed{c: c, fs: vfs.NewMem()}
 	put := func(n int) {

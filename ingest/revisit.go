@@ -78,6 +78,9 @@ func (w *worker) dropRevisit() {
 
 // dueRevisit returns the publisher's reprocessing walk if the walk can make progress now, and nil otherwise.
 func (s *session) dueRevisit() (*revisit, error) {
+	if s.i.reader != nil {
+		return nil, nil // ordinary walks read a log's chain again
+	}
 	st := s.i.cfg.Store
 	wish, ok, err := st.Revisit(s.publisher)
 	if err != nil {

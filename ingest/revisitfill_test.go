@@ -14,6 +14,7 @@ import (
 
 // TestFetchKeepsWhatFollowsALostAd backfills a chain of which the publisher has lost an ad, and then requests it as ranges.
 func TestFetchKeepsWhatFollowsALostAd(t *testing.T) {
+	rangesOnly(t, "a log has no ranges")
 	c, ads := longChain(t, 6)
 	lost, top := ads[1], ads[4]
 	c.lose(lost)
@@ -63,6 +64,7 @@ func TestFetchKeepsWhatFollowsALostAd(t *testing.T) {
 // TestFetchedRangeHasAllOfItsContent fetches a range that encloses a copied one. A copy of the larger range must include the content of
 // both.
 func TestFetchedRangeHasAllOfItsContent(t *testing.T) {
+	rangesOnly(t, "a log has no ranges")
 	c, ads := longChain(t, 6)
 	n := openNode(t, vfs.NewMem(), c)
 	n.know(c)

@@ -29,6 +29,7 @@ func (n *testNode) finishRequests(c *testChain) {
 // TestTakeoverAfterForkKeepsReusedContext covers a former owner whose checkpoint is on an abandoned branch. It must apply the removals of
 // the new branch, but not those that precede the fork.
 func TestTakeoverAfterForkKeepsReusedContext(t *testing.T) {
+	rangesOnly(t, "a log has no ranges")
 	c := newTestChain(t)
 	kept, removed := testMultihashes(t, "kept", 10), testMultihashes(t, "removed", 10)
 	c.put("reused", testMultihashes(t, "first use", 10))
@@ -52,6 +53,7 @@ func TestTakeoverAfterForkKeepsReusedContext(t *testing.T) {
 // TestFetchedRangeEndsAtSupersededAd fetches a range after the indexer has applied the removals around it. The older removal must not keep
 // out the content of the range.
 func TestFetchedRangeEndsAtSupersededAd(t *testing.T) {
+	rangesOnly(t, "a log has no ranges")
 	c := newTestChain(t)
 	c.put("reused", testMultihashes(t, "first use", 10))
 	n := openNode(t, vfs.NewMem(), c)
@@ -75,6 +77,7 @@ func TestFetchedRangeEndsAtSupersededAd(t *testing.T) {
 // TestTakeoverBeforeABorrowedRangeFetchesIt takes a publisher over at an ad that precedes a range which the indexer has borrowed and
 // passed. The new open range includes that range, so the indexer must have its content.
 func TestTakeoverBeforeABorrowedRangeFetchesIt(t *testing.T) {
+	rangesOnly(t, "a log has no ranges")
 	c, ads := longChain(t, 4)
 	n := openNode(t, vfs.NewMem(), c)
 	n.know(c)

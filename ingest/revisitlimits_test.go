@@ -118,6 +118,7 @@ func TestReprocessingPassesMoreRemovalsThanFitInMemory(t *testing.T) {
 }
 
 func TestRestartDeletesRemovalsOfInterruptedWalk(t *testing.T) {
+	rangesOnly(t, "a log has no temporary rows")
 	fs, removed := vfs.NewMem(), store.ContextHash{1}
 	n := openNode(t, fs)
 	succeed(t, n.i.reprocessing().AddRemoved("publisher", []store.ContextHash{removed}))

@@ -101,6 +101,9 @@ func TestTakeoverFetchesEverythingAfterCheckpoint(t *testing.T) {
 			t.Errorf("ad %d at or below the mark was asked for", k)
 		}
 	}
+	if store.Segments {
+		return // the rest concerns ranges
+	}
 	// A context that is new to this indexer may already exist on the previous owner, so its multihashes count as possibly stored
 	// twice.
 	if got := testutil.ToFloat64(n.i.metrics.maybeRepeated); got != 30 {
@@ -149,6 +152,7 @@ func TestTakeoverDropsOlderAnnounceSoon(t *testing.T) {
 // resume after a restart, and must not restore removed content. Until it has finished, the ranges of the chain that the indexer reports
 // must not change.
 func TestBackfillCompletesChain(t *testing.T) {
+	rangesOnly(t, "a log has no ranges")
 	c, ads := longChain(t, 30)
 	c.put("3", testMultihashes(t, "3 too", 10))
 	mark := c.put("mark", testMultihashes(t, "mark", 10))
@@ -224,6 +228,7 @@ func TestReleasedPublisherIsFetchedFromScratch(t *testing.T) {
 // must apply the removals and updates that were published while the other indexer was the owner. It must not fetch the content from that
 // period, because the other indexer has it. At the takeover, the ads from that period may be unknown, pending or partly done.
 func TestTakeoverByHolderAppliesMissedChanges(t *testing.T) {
+	rangesOnly(t, "a log has no ranges")
 	for _, name := range []string{"not met", "waiting", "one is done", "waiting, and filled at once"} {
 		t.Run(name, func(t *testing.T) {
 			fill := strings.HasSuffix(name, "filled at once")

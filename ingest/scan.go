@@ -84,6 +84,9 @@ func (s *session) finishLanes(ctx context.Context) error {
 // readChain continues one unfinished walk or reprocessing walk, and reports whether any was due. It skims the chain instead while the
 // disk quota is full.
 func (s *session) readChain(ctx context.Context) (worked bool, err error) {
+	if s.i.reader != nil {
+		return s.readIntoLog(ctx)
+	}
 	if s.i.skims(s.publisher) {
 		return s.skimOnce(ctx)
 	}

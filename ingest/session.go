@@ -145,17 +145,22 @@ func (i *Ingester) newSession(w *worker, sliceEnded func() bool) *session {
 	return s
 }
 
-func (s *session) readBacklog(again bool, after store.Position, limit int) ([]store.PendingAd, error) {
+func (s *session) readBacklog(again bool, after job, limit int) ([]job, error) {
+	if s.i.reader != nil {
+		return s.readLoggedBacklog(again, after, limit)
+	}
 	read := s.i.cfg.Store.Backlog
 	if again {
 		read = s.i.cfg.Store.AgainBacklog
 	}
-	ads, err := read(s.publisher, after, limit)
+	ads, err := read(s.publisher, after.Pos, limit)
 	now := time.Now()
-	for n := range ads {
-		ads[n].Trouble = resumeTrouble(ads[n].Trouble, now, s.longestBackoff())
+	jobs := make([]job, len(ads))
+	for n, ad := range ads {
+		ad.Trouble = resumeTrouble(ad.Trouble, now, s.longestBackoff())
+		jobs[n].PendingAd = ad
 	}
-	return ads, err
+	return jobs, err
 }
 
 // readScans returns the unfinished walks, newest first.
@@ -261,7 +266,7 @@ func (s *session) outcome(ctx context.Context, err error) outcome {
 // anythingLeft reports whether any ad remains to be applied, whether or not it is due.
 func (s *session) anythingLeft() bool {
 	for _, again := range []bool{false, true} {
-		if page, err := s.readBacklog(again, 0, 1); err != nil || len(page) > 0 {
+		if page, err := s.readBacklog(again, job{}, 1); err != nil || len(page) > 0 {
 			return true
 		}
 	}

@@ -18,6 +18,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/ingest/schema"
+	"github.com/signpost-index/signpost/internal/content/facts"
 	"github.com/signpost-index/signpost/internal/content/skimmed"
 	"github.com/signpost-index/signpost/store"
 )
@@ -39,6 +40,7 @@ type skim struct {
 	recovered <-chan struct{}         // closed if the store may have lost what was applied
 	head      cid.Cid                 // the last head that got a section
 	cursors   map[store.Position]bool // the unfinished walks that got a section
+	gaps      map[cid.Cid]bool        // like cursors, if the store keeps a log of facts
 	sections  []*section              // the unfinished sections, in the order in which they were added
 
 	// belowCursors and belowHeads count the ads of the finished sections of each kind.
@@ -74,6 +76,7 @@ func (k *skim) progress() skimmed.Progress {
 type section struct {
 	next     cid.Cid
 	pos      store.Position // of next
+	at       facts.Position // of next, if the store keeps a log of facts; zero until the first ads of a new head are applied
 	fromHead bool           // the ads share one position
 	stop     cid.Cid        // the previous head, if fromHead is set
 	ads      uint64         // the number that it has read
@@ -98,6 +101,7 @@ type loadedAd struct {
 func (sec *section) save() skimmed.Section {
 	return skimmed.Section{
 		Next: sec.next, Pos: uint64(sec.pos), FromHead: sec.fromHead, Stop: sec.stop, Ads: sec.ads, Passed: slices.Clone(sec.passed),
+		At:           sec.at,
 		RemovalsOnly: sec.overtaken || sec.fromHead && sec.ads > 0,
 	}
 }
@@ -105,7 +109,7 @@ func (sec *section) save() skimmed.Section {
 func restoreSection(saved skimmed.Section) *section {
 	return &section{
 		next: saved.Next, pos: store.Position(saved.Pos), fromHead: saved.FromHead, stop: saved.Stop, ads: saved.Ads,
-		passed: slices.Clone(saved.Passed), overtaken: saved.RemovalsOnly,
+		passed: slices.Clone(saved.Passed), overtaken: saved.RemovalsOnly, at: saved.At,
 		contexts: make(map[store.ContextHash]bool), providers: make(map[peer.ID]bool),
 	}
 }

@@ -68,6 +68,7 @@ func TestFullStoreAppliesRemovalsAndUpdatesWithoutRecordingAds(t *testing.T) {
 
 // A holder has filled a range that ends at a ledger key, as those of a divided copy do. It takes over at an older ad, and is then full.
 func TestSkimmedRemovalKeepsTheNewerContentOfASpan(t *testing.T) {
+	rangesOnly(t, "a log has no ranges")
 	c := newTestChain(t)
 	reused, removed := testMultihashes(t, "reused", 1), testMultihashes(t, "removed", 1)
 	first := c.put("first", testMultihashes(t, "first", 1))
@@ -146,6 +147,7 @@ func TestSkimResumesAtAGapAfterARestart(t *testing.T) {
 
 // A store that compacts itself near its quota can be full without being frozen, and accepts the pending content afterwards.
 func TestSkimmedRemovalSupersedesPendingContent(t *testing.T) {
+	rangesOnly(t, "it writes to the store without a walk")
 	c := newTestChain(t)
 	removed := testMultihashes(t, "removed", 1)
 	pending := store.AdRef{Prev: c.put("first", testMultihashes(t, "first", 1))}
@@ -193,6 +195,7 @@ func fullHolder(t *testing.T, c *testChain, limits store.QuotaLimits) (n *testNo
 }
 
 func TestFullHolderReportsAnAbandonedBranch(t *testing.T) {
+	rangesOnly(t, "a log has no ranges")
 	for name, tc := range map[string]struct {
 		skimsOldBranch, isNewChain bool
 		newAds                     int

@@ -33,6 +33,9 @@ const (
 // The walk gives each ad a position, a number that increases along the chain. The head gets the publisher's highest
 // position so far plus positionStride. Each older ad gets one less than its successor.
 func (s *session) walkFromHead(ctx context.Context, head *schema.SignedHead, t syncRequest) error {
+	if s.i.reader != nil {
+		return s.logFromHead(ctx, head, t)
+	}
 	if _, err := s.loadStopAds(); err != nil {
 		return err
 	}
@@ -92,7 +95,8 @@ type walk struct {
 	row  store.Position // the Pos of the cursor that was last saved to the store; 0 if there is none
 	last bool           // the depth limit has been reached
 
-	fromHead bool // the walk started at a head, not at a stored cursor
+	refetches bool // the first ad is loaded even if it is known
+	fromHead  bool // the walk started at a head, not at a stored cursor
 	// expressAbove is the position above which ads can get an express lane.
 	expressAbove store.Position
 
@@ -127,7 +131,7 @@ func (w *walk) run(ctx context.Context) error {
 	defer interrupt()
 	for n := 0; ; n++ {
 		known, err := false, error(nil)
-		if w.at.Next.Defined() {
+		if w.at.Next.Defined() && (n > 0 || !w.refetches) {
 			known, err = s.isKnown(w.at.Next)
 		}
 		switch {
@@ -139,6 +143,9 @@ func (w *walk) run(ctx context.Context) error {
 			_, err := w.flushUnlessForked(ctx, true)
 			return err
 		case w.last || w.at.Next == s.w.limit.stop:
+			if s.i.reader != nil {
+				return w.excludeRest(ctx)
+			}
 			if err := s.i.cfg.Store.SetMark(s.publisher, store.AdRef{Ad: w.at.Next, Pos: w.at.Pos}); err != nil {
 				return err
 			}
@@ -259,20 +266,11 @@ func (w *walk) handleLoadError(ctx context.Context, err error) error {
 		}
 		minBackoff = s.i.cfg.RetryMin // the error may be transient, and all older ads wait for this one
 	}
-	scans, serr := s.i.cfg.Store.Scans(s.publisher)
-	if serr != nil {
-		return serr
-	}
 	trouble := nextTrouble(w.at.Trouble, err, k, time.Now(), minBackoff, s.i.cfg.AdRetryMax)
-	if err := s.i.cfg.Store.SetScanTrouble(s.publisher, w.at.Pos, trouble); err != nil {
+	if err := w.recordGap(trouble); err != nil {
 		return err
 	}
-	if len(scans) > s.i.maxScans {
-		if err := s.giveUpGap(scans[len(scans)-1]); err != nil {
-			return err
-		}
-	}
-	s.known[w.at.Next], s.skipBackoffBelow = true, 0
+	s.skipBackoffBelow = 0
 	s.i.metrics.gaps.Inc()
 	level := slog.LevelWarn
 	if w.at.Trouble.Attempts > 0 { // this gap has already been logged
@@ -283,11 +281,34 @@ func (w *walk) handleLoadError(ctx context.Context, err error) error {
 	return s.i.cfg.Store.SetError(s.publisher, "chain has a gap: "+err.Error(), time.Now())
 }
 
+// recordGap stores when to try again to load the walk's next ad. If the chain has too many gaps, it gives up the oldest.
+func (w *walk) recordGap(trouble store.Trouble) error {
+	s := w.s
+	scans, err := s.i.cfg.Store.Scans(s.publisher)
+	if err != nil {
+		return err
+	}
+	if s.i.reader != nil {
+		err = w.recordGapInLog(trouble)
+	} else {
+		s.known[w.at.Next] = true
+		err = s.i.cfg.Store.SetScanTrouble(s.publisher, w.at.Pos, trouble)
+	}
+	if err != nil || len(scans) <= s.i.maxScans {
+		return err
+	}
+	return s.giveUpGap(scans[len(scans)-1])
+}
+
 // giveUpGap ends an unfinished walk because the chain has too many. It rejects the ad at the gap, so that the loss appears in the
 // publisher's status. A repair or a requeue of that ad then also fetches the ads behind it; see revisitgap.go.
 func (s *session) giveUpGap(gap store.Scan) error {
 	reason := fmt.Sprintf(rejected.GivenUp+"%d newer gaps in the chain: %s", s.i.maxScans, gap.Trouble.Reason)
 	s.i.log.Warn("ad rejected", "publisher", s.publisher, "ad", gap.Next, "err", reason)
+	if s.i.reader != nil {
+		_, err := s.i.reader.Reject(s.publisher, gap.Next, reason)
+		return err
+	}
 	if err := s.i.rejectUnloaded(s.publisher, gapRef(gap.Next, gap.Pos), reason); err != nil {
 		return err
 	}

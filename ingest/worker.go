@@ -13,6 +13,7 @@ import (
 
 	"github.com/signpost-index/signpost/internal/base/text"
 	"github.com/signpost-index/signpost/internal/base/wait"
+	"github.com/signpost-index/signpost/internal/content/segment"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -69,13 +70,14 @@ type worker struct {
 	uninterruptedUntil time.Time
 
 	// Used only by the worker's goroutine, or by the scanner while a session runs.
-	tries     int           // failed attempts for the current sync request
-	failed    time.Time     // time of the last failed attempt
-	retryAt   time.Time     // time of the retry, unless an announce arrives earlier
-	revisit   *revisit      // progress of the current request to reprocess ads; nil if there is none
-	skim      *skim         // nil unless the disk quota is full and a part of the chain is unread
-	adLatency time.Duration // how long the last ad of a walk took to load
-	limit     depthLimit    // limits of the last explicit sync; limit.from is cleared when a walk reaches it
+	tries        int           // failed attempts for the current sync request
+	failed       time.Time     // time of the last failed attempt
+	retryAt      time.Time     // time of the retry, unless an announce arrives earlier
+	revisit      *revisit      // progress of the current request to reprocess ads; nil if there is none
+	skim         *skim         // nil unless the disk quota is full and a part of the chain is unread
+	adLatency    time.Duration // how long the last ad of a walk took to load
+	headWantedAt segment.Time  // the Reset for which the head was last requested, plus one
+	limit        depthLimit    // limits of the last explicit sync; limit.from is cleared when a walk reaches it
 
 	// Only the first failure of each streak is logged as a warning.
 	headFailures    wait.Streak // ends when the publisher serves its head
@@ -461,7 +463,8 @@ func (w *worker) stopped() {
 
 // isLocalError reports whether err is caused by this indexer's store, and not by the publisher.
 func isLocalError(err error) bool {
-	return errors.Is(err, store.ErrFailed) || errors.Is(err, store.ErrNoSpace) || errors.Is(err, store.ErrClosed)
+	return errors.Is(err, store.ErrFailed) || errors.Is(err, store.ErrNoSpace) || errors.Is(err, store.ErrClosed) ||
+		errors.Is(err, store.ErrLogBusy)
 }
 
 // forgetAnnounce deletes a stored announce that has been handled.

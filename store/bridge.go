@@ -191,10 +191,31 @@ func (s *Store) TakeOver(batch []Takeover) []error {
 	}
 	for i, o := range batch {
 		if errs[i] == nil && o.Mark.Ad.Defined() {
-			errs[i] = errors.Join(s.Reader.Exclude(o.Publisher, o.Mark.Ad), s.Sync())
+			errs[i] = errors.Join(s.Reader.TakeOver(o.Publisher, o.Mark.Ad, o.Height), s.Sync())
 		}
 	}
 	return errs
+}
+
+// Release ends the store's role for a publisher, and deletes its content.
+func (s *Store) Release(publisher peer.ID, providers []peer.ID, gone func(peer.ID) bool) (known bool, err error) {
+	known, err = s.rolesLayer.Release(publisher, providers, gone)
+	return known, errors.Join(err, s.awaitDeletion(publisher))
+}
+
+// RetirePublisher removes an unresponsive publisher, if decide confirms that.
+func (s *Store) RetirePublisher(
+	publisher peer.ID, providers []peer.ID, gone func(peer.ID) bool, at time.Time, decide func(PublisherState) bool,
+) (st PublisherState, done bool, err error) {
+	st, done, err = s.rolesLayer.RetirePublisher(publisher, providers, gone, at, decide)
+	return st, done, errors.Join(err, s.awaitDeletion(publisher))
+}
+
+func (s *Store) awaitDeletion(publisher peer.ID) error {
+	if s.bridge == nil || !s.Reader.Logs.Head(publisher).Purging {
+		return nil
+	}
+	return s.Reader.Forget(context.Background(), publisher)
 }
 
 func (s *Store) refresh() error {

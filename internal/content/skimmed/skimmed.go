@@ -11,6 +11,8 @@ import (
 	lru "github.com/hashicorp/golang-lru/v2"
 	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/signpost-index/signpost/internal/content/facts"
 )
 
 // maxAds is the number of advertisements that a Tracker remembers. The pool waits for an indexer only during the first minute of an
@@ -40,6 +42,7 @@ type Checkpoint struct {
 
 // Section is a part of a chain that is skimmed from its newest advertisement to its oldest.
 type Section struct {
+	At       facts.Position `json:",omitzero"` // takes the place of Pos if the store keeps a log of facts
 	Next     cid.Cid
 	Pos      uint64    // the position of Next
 	FromHead bool      // the section started at a head instead of a cursor, so its advertisements share one position

@@ -9,6 +9,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
@@ -61,19 +62,34 @@ func (b *Bridge) Load() {
 func (b *Bridge) report(t *state.Tx, publisher peer.ID, head *rows.LogHead, added uint64) {
 	old := t.Progress(publisher)
 	w, reading := old, head.Reading
-	if reading.Checkpoint != w.Mark.Ad && reading.Checkpoint.Defined() {
-		w.Mark = rows.AdRef{Ad: reading.Checkpoint, Pos: max(w.Mark.Pos, w.Epoch+rows.ResetStride) + 1}
-		w.MarkTime, w.Height = reading.CheckpointTime, reading.Height
-	}
 	w.Pending, w.Scans = head.Queued[rows.Unstored], head.Queued[rows.Unread]
-	w.Above = 0
-	if all := reading.InheritedHeight + head.Ads; reading.Checkpoint != reading.Newest && all > w.Height+w.Pending {
-		w.Above = all - w.Height - w.Pending
-	}
 	w.Multihashes += added
+	all := reading.InheritedHeight + head.Ads
+	mark, height := reading.Checkpoint, reading.Height
 	var leftOut uint64
-	if !t.Takes(publisher) { // nothing is waiting for the publisher, and nothing beyond the checkpoint counts as stored
-		leftOut, w.Pending, w.Above = w.Pending, 0, 0
+	if !t.Takes(publisher) && w.Pending > 0 {
+		// The reports count the waiting additions as skipped, which lets their checkpoint pass them. It returns after a thaw.
+		leftOut, w.Pending = w.Pending, 0
+		mark, height = w.Mark.Ad, w.Height
+		if w.Scans == 0 && !reading.NeedsHead {
+			mark, height = reading.Newest, all
+		}
+	}
+	if mark != w.Mark.Ad && (mark.Defined() || head.Ads > 0) {
+		w.Mark, w.MarkTime = rows.AdRef{}, time.Now().Round(0)
+		if mark.Defined() {
+			w.Mark = rows.AdRef{Ad: mark, Pos: max(old.Mark.Pos, w.Epoch+rows.ResetStride) + 1}
+		}
+	}
+	if mark == w.Mark.Ad {
+		w.Height = height
+	}
+	if mark == reading.Checkpoint && mark.Defined() {
+		w.MarkTime = reading.CheckpointTime
+	}
+	w.Above = 0
+	if mark != reading.Newest && all > w.Height+w.Pending {
+		w.Above = all - w.Height - w.Pending
 	}
 	if w.Pending > 0 && old.Pending == 0 && head.Queued[rows.Unstored] == b.reader.Logs.Head(publisher).Queued[rows.Unstored] {
 		b.thawed.Store(publisher, true)

@@ -139,7 +139,8 @@ func (t *Tx) loadAd(id facts.AdID) *Ad {
 // and its items to their new places in the context.
 func (t *Tx) refresh(a *Ad) {
 	if a.row.Reset != t.Head.Reset {
-		a.row = rows.AdIndex{Reset: t.Head.Reset, Upload: a.row.Upload}
+		// An upload starts over, because the chain may be read again to repair lost postings.
+		a.row = rows.AdIndex{Reset: t.Head.Reset, Upload: rows.Upload{Record: a.row.Upload.Record, IsRefill: a.row.Upload.IsRefill}}
 		a.queued, a.counted = queuePlace{}, false
 	}
 	a.adState = foldAd(a.entries, t.Head.Reset, t.Head.Cancelled)

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/signpost-index/signpost/store/internal/bridge"
+	"github.com/signpost-index/signpost/store/internal/chains"
 	"github.com/signpost-index/signpost/store/internal/convert"
 	"github.com/signpost-index/signpost/store/internal/engine"
 	"github.com/signpost-index/signpost/store/internal/factlog"
@@ -39,9 +40,11 @@ func Bridged(cfg engine.Config) (*state.State, *reconcile.Reader, *bridge.Bridge
 			return err
 		}
 		reader.Load()
+		chains.LoadRejections(s) // for the checkpoints of skims, which are in the same file
 		reports.Load()
 		return nil
 	}
+	s.AfterClose = func() { chains.SaveRejections(s) }
 	if err := s.Open(load, s.Reclaims, logs.Upkeep, reader.Task, reports.Task); err != nil {
 		return nil, nil, nil, err
 	}

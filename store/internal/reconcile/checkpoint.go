@@ -1,13 +1,11 @@
 package reconcile
 
 import (
-	"cmp"
 	"time"
 
 	"github.com/ipfs/go-cid"
 
 	"github.com/signpost-index/signpost/internal/content/facts"
-	"github.com/signpost-index/signpost/store/internal/factlog"
 	"github.com/signpost-index/signpost/store/internal/rows"
 )
 
@@ -29,7 +27,7 @@ func (t *tx) advanceCheckpoint() {
 	next, at := reading.Newest, t.placeOf(reading.Newest)
 	gap, waiting := t.oldestAbove(rows.Unread, from), t.oldestAbove(rows.Unstored, from)
 	switch {
-	case gap != nil && (waiting == nil || cmp.Or(gap.Link(), gap.Position).Before(waiting.Position)):
+	case gap != nil && (waiting == nil || queuedAt(gap).Before(waiting.Position)):
 		reading.Awaited = gap.ID
 		return
 	case waiting != nil:
@@ -39,13 +37,6 @@ func (t *tx) advanceCheckpoint() {
 	if next.Defined() && next != reading.Checkpoint && !at.Before(from) {
 		t.setCheckpoint(next, at)
 	}
-}
-
-func (t *tx) oldestAbove(queue rows.Queue, from facts.Position) *factlog.Ad {
-	for _, a := range t.Queue(queue, factlog.Page{After: from, Limit: 1}) {
-		return a
-	}
-	return nil
 }
 
 func (t *tx) setCheckpoint(ad cid.Cid, at facts.Position) {

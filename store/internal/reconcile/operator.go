@@ -37,7 +37,7 @@ func (r *Reader) Reject(publisher peer.ID, ad cid.Cid, reason string) (kept bool
 		}
 		outcome, _ := t.outcomeOf(a)
 		kept = a.Refilling() && outcome == facts.Applied
-		t.Head.Reading.RefillFailed = t.Head.Reading.RefillFailed || kept
+		t.Head.Reading.RefillFailed = t.Head.Reading.RefillFailed || kept || t.Head.Refill && a.WasVerified && !a.Read
 		a.SetRefilling(false)
 		if !kept {
 			t.waive(a, facts.Rejected, reason)
@@ -114,16 +114,34 @@ func (t *tx) requeue(a *factlog.Ad, ad cid.Cid) {
 	}
 }
 
-// Resync makes the reader read a publisher's chain again. It cancels all waivers, and undoes the removals of abandoned branches. If refill
+// Resync makes the reader read a publisher's chain again. It cancels the waivers, and undoes the removals of abandoned branches. If refill
 // is true, the multihashes of the existing items are fetched again as well. Lookups find those items throughout.
 func (r *Reader) Resync(publisher peer.ID, refill bool) error {
 	return r.update("resync", publisher, func(t *tx) error {
+		skipped := t.skippedGaps()
 		t.Write(facts.Entry{Op: facts.Reset})
+		for _, waiver := range skipped {
+			t.Write(waiver)
+		}
 		t.Head.Refill = refill
 		t.Head.Reading.RefillFailed = t.Head.Reading.RefillFailed && !refill
 		return nil
 	})
 }
+
+// skippedGaps returns copies of the waivers of the advertisements that no walk has ever been able to read. A resync keeps them, because it
+// would otherwise wait at each until the operator has skipped it again.
+func (t *tx) skippedGaps() (waivers []facts.Entry) {
+	for _, a := range t.Queue(rows.Refused, factlog.Page{Limit: maxSkippedGaps}) {
+		if a.Waiver != nil && a.Waiver.Op == facts.Waived && a.Waiver.EndsWalk && !a.WasVerified {
+			waivers = append(waivers, *a.Waiver)
+		}
+	}
+	return waivers
+}
+
+// maxSkippedGaps limits the rejections among which skippedGaps looks.
+const maxSkippedGaps = 4096
 
 // Readmit requeues the rejected advertisements whose reason matches, and returns their number. It is for a change of the policy, and reads
 // the whole log.

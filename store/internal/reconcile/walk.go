@@ -130,6 +130,7 @@ func (t *tx) read(ad Advertisement, isHead bool, registry *registry) (*factlog.A
 	if isNew {
 		t.Write(e)
 		t.retractEcho(a)
+		t.noteFork(a, ad.Previous)
 	} else {
 		t.Restore(a, ad.CID, ad.Previous, e.Body)
 	}

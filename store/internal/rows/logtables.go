@@ -79,7 +79,15 @@ type Reading struct {
 	// LimitDepth is the number of advertisements, from LimitFrom downwards, that a walk may still read. It is 0 if there is no limit.
 	LimitFrom  cid.Cid
 	LimitDepth uint64
+	// Abandoned has the positions of the latest branches that the publisher has left while work on them was waiting.
+	Abandoned [4]Interval
 }
+
+// Interval is the positions above After, up to and including Last. The zero value is empty.
+type Interval struct{ After, Last facts.Position }
+
+// Contains reports whether a position is in the interval.
+func (i Interval) Contains(p facts.Position) bool { return i.After.Before(p) && !i.Last.Before(p) }
 
 func (w *Reading) fields(c *codec) {
 	c.flags(&w.NeedsHead, &w.IsContested, &w.RefillFailed)
@@ -91,6 +99,10 @@ func (w *Reading) fields(c *codec) {
 	c.uvarint(&w.InheritedHeight)
 	c.cid(&w.LimitFrom)
 	c.uvarint(&w.LimitDepth)
+	for i := range w.Abandoned {
+		c.position(&w.Abandoned[i].After, 0)
+		c.position(&w.Abandoned[i].Last, 0)
+	}
 }
 
 func (w *LogHead) fields(c *codec) {
