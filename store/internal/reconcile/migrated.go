@@ -112,7 +112,9 @@ func (t *tx) placeMigratedItems(a *factlog.Ad) {
 }
 
 func (t *tx) placeMigratedFrom(a *factlog.Ad, from facts.Position) {
-	for c := t.Context(a.Context); !t.Failed(); {
+	c := t.Context(a.Context)
+	c.RefileMigratedItems()
+	for !t.Failed() {
 		item := c.ItemFrom(from)
 		if item == nil || item.Read || !item.Items[0].Migrated {
 			return
@@ -121,10 +123,8 @@ func (t *tx) placeMigratedFrom(a *factlog.Ad, from facts.Position) {
 	}
 }
 
-// migratedItemOf returns the record ID of the migrated item that a refill of an addition goes to, or 0 if there is none.
+// migratedItemOf returns the record ID of the migrated item that a refill of an addition goes to, or 0 if there is none. Other items can lie
+// between the two, because a record also spans the additions that the old store had skipped or rejected.
 func (t *tx) migratedItemOf(a *factlog.Ad) uint64 {
-	if item := t.Context(a.Context).ItemFrom(a.Position); item != nil && item.Items[0].Migrated {
-		return item.Items[0].Record
-	}
-	return 0
+	return t.Context(a.Context).MigratedItemFrom(a.Position)
 }

@@ -1,0 +1,77 @@
+package convert_test
+
+import (
+	"fmt"
+	"io/fs"
+	"path/filepath"
+	"runtime"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/signpost-index/signpost/store/internal/engine"
+	"github.com/signpost-index/signpost/store/internal/records"
+	"github.com/signpost-index/signpost/store/internal/storetest"
+)
+
+// BenchmarkConvert converts a store on disk in which each of b.N advertisements has its own record, with one multihash. It reports the
+// sizes of the directory in bytes for each advertisement. Run it with -benchtime 1000000x.
+func BenchmarkConvert(b *testing.B) {
+	cfg := engine.Config{Dir: b.TempDir(), ReserveBytes: -1}
+	old := storetest.OpenWith(b, cfg)
+	var chains []*storetest.Chain
+	for i := range 100 {
+		id := peer.ID(fmt.Sprintf("%038d", i))
+		chains = append(chains, storetest.NewChain(id, id))
+	}
+	for i := range uint64(b.N) {
+		ad := chains[i%uint64(len(chains))].Next(string(storetest.MH(i|1<<62)), "metadata")
+		storetest.Write(b, old, ad, storetest.Content, storetest.MH(i))
+	}
+	storetest.Must(b, records.On(old).Compact(b.Context()), old.EmptyLog(b.Context()), old.Close())
+	runtime.GC()
+
+	before := directoryBytes(cfg.Dir)
+	var peak int64
+	var heap uint64
+	var sampler sync.WaitGroup
+	done := make(chan struct{})
+	sampler.Go(func() {
+		for ticks := time.Tick(20 * time.Millisecond); ; {
+			var stats runtime.MemStats
+			runtime.ReadMemStats(&stats)
+			peak, heap = max(peak, directoryBytes(cfg.Dir)), max(heap, stats.HeapAlloc)
+			select {
+			case <-ticks:
+			case <-done:
+				return
+			}
+		}
+	})
+	b.ResetTimer()
+	s, _ := storetest.OpenReader(b, cfg)
+	b.StopTimer()
+	close(done)
+	sampler.Wait()
+	after := directoryBytes(cfg.Dir)
+	storetest.Must(b, records.On(s).Compact(b.Context()), s.Close())
+	for unit, bytes := range map[string]int64{"before": before, "peak": peak, "after": after, "compacted": directoryBytes(cfg.Dir)} {
+		b.ReportMetric(float64(bytes)/float64(b.N), "B-"+unit+"/op")
+	}
+	b.ReportMetric(float64(heap>>20), "heap-MiB")
+}
+
+func directoryBytes(dir string) (bytes int64) {
+	_ = filepath.WalkDir(dir, func(_ string, entry fs.DirEntry, err error) error { // files may disappear in the meantime
+		if err != nil {
+			return nil
+		}
+		if info, err := entry.Info(); err == nil {
+			bytes += info.Size()
+		}
+		return nil
+	})
+	return bytes
+}

@@ -1,0 +1,298 @@
+package convert_test
+
+import (
+	"bytes"
+	"errors"
+	"log/slog"
+	"testing"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/ipfs/go-cid"
+
+	"github.com/signpost-index/signpost/internal/content/facts"
+	"github.com/signpost-index/signpost/store/internal/chains"
+	"github.com/signpost-index/signpost/store/internal/engine"
+	"github.com/signpost-index/signpost/store/internal/open"
+	"github.com/signpost-index/signpost/store/internal/records"
+	"github.com/signpost-index/signpost/store/internal/rows"
+	"github.com/signpost-index/signpost/store/internal/storetest"
+)
+
+func newSingleChain(t *testing.T) (*world, *chain) {
+	w := newWorld(t)
+	return w, w.newChain("publisher", "provider")
+}
+
+func TestNewStoreIsNotConverted(t *testing.T) {
+	var logged bytes.Buffer
+	cfg := storetest.Config(vfs.NewMem())
+	cfg.Logger = slog.New(slog.NewTextHandler(&logged, nil))
+	for range 2 {
+		w := &world{t: t}
+		w.s, _ = storetest.OpenReader(t, cfg)
+		w.relay()
+		w.must(w.s.Close())
+	}
+	if bytes.Contains(logged.Bytes(), []byte("converting")) {
+		t.Errorf("a new store was converted:\n%s", &logged)
+	}
+}
+
+func TestOldLayersRefuseConvertedStore(t *testing.T) {
+	w, c := newSingleChain(t)
+	c.ingest(facts.Addition, "x")
+	w.convert()
+	w.must(w.s.Close())
+	if _, err := open.Store(storetest.Config(w.fs)); !errors.Is(err, engine.ErrNewerFormat) {
+		t.Fatalf("got %v, want ErrNewerFormat", err)
+	}
+	w.open(w.fs)
+	c.check()
+}
+
+func TestCompleteChainIsNotReadAgain(t *testing.T) {
+	w, c := newSingleChain(t)
+	c.ingest(facts.Addition, "x")
+	c.ingest(facts.Removal, "x")
+	c.ingest(facts.Addition, "x")
+	w.convert()
+	if got := w.reader.Logs.Head(c.publisher).Reading; got.NeedsHead || got.Checkpoint != c.head().Ad.Ad || got.Height != 3 {
+		t.Fatalf("got %+v, want a checkpoint at the head, at the height 3", got)
+	}
+	c.publish(facts.Removal, "x")
+	if read := c.sync(); read != 1 {
+		t.Errorf("the walk has read %d advertisements, want only the new one", read)
+	}
+	c.check()
+	if got := w.reader.Logs.Head(c.publisher).Reading.Height; got != 4 {
+		t.Errorf("the height is %d, want 4", got)
+	}
+}
+
+func TestFrozenStoreReportsOnlyStoredContent(t *testing.T) {
+	w, c := newSingleChain(t)
+	last := c.ingest(facts.Addition, "x")
+	w.freeze()
+	c.ingest(facts.Addition, "y")
+	c.ingest(facts.Addition, "x")
+	w.convert()
+	requireCheckpoint := func(when string) {
+		t.Helper()
+		if got := w.reader.Logs.Head(c.publisher).Reading; got.Checkpoint != last.Ad.Ad || got.Height != 1 || !w.s.Frozen.Load() {
+			t.Fatalf("%s: got %+v, want a frozen store with the checkpoint %s", when, got, last.Ad.Ad)
+		}
+	}
+	requireCheckpoint("after the conversion")
+	c.walk(0, true)
+	requireCheckpoint("after a stale head")
+	c.sync()
+	requireCheckpoint("after the walk")
+	w.complete()
+	if got := w.reader.Logs.Head(c.publisher).Reading.Height; got != 3 {
+		t.Errorf("the height is %d, want 3", got)
+	}
+}
+
+func TestUncommittedPostingsAreDropped(t *testing.T) {
+	w, c := newSingleChain(t)
+	c.ingest(facts.Addition, "old")
+	ads := []*ad{c.publish(facts.Addition, "new"), c.publish(facts.Addition, "old")}
+	c.scan(ads...)
+	for _, a := range ads {
+		c.interrupt(a)
+	}
+	w.convert()
+	for _, a := range ads {
+		w.requireFound(a, false)
+	}
+	w.complete()
+}
+
+func TestStaleHeadKillsNoNewerContent(t *testing.T) {
+	w, c := newSingleChain(t)
+	c.scan(c.publish(facts.Addition, "backlog"))
+	c.ingest(facts.Addition, "x")
+	c.ingest(facts.Removal, "x")
+	newer := c.ingest(facts.Addition, "x")
+	w.convert()
+	c.walk(2, true)
+	w.requireFound(newer, true)
+	c.sync()
+	c.check()
+}
+
+func TestRemovalInGapKillsOnlyOlderContent(t *testing.T) {
+	w, c := newSingleChain(t)
+	older := c.ingest(facts.Addition, "x")
+	c.publish(facts.Removal, "x")
+	newer := c.ingest(facts.Addition, "x")
+	w.convert()
+	w.requireFound(older, true)
+	w.complete()
+	w.requireFound(older, false)
+	w.requireFound(newer, true)
+}
+
+func TestResyncFindsMigratedItemsAmongOthers(t *testing.T) {
+	w, c := newSingleChain(t)
+	c.ingest(facts.Removal, "x")
+	c.ingest(facts.Addition, "x")
+	w.freeze()
+	c.ingest(facts.Addition, "x")
+	w.thaw()
+	c.ingest(facts.Addition, "x") // joins the first addition's generation
+	c.scan(c.publish(facts.Addition, "x"))
+	c.ingest(facts.Addition, "x")
+	w.convert()
+	w.complete()
+	for _, c.lostEntries = range []bool{true, true, false} {
+		w.must(w.reader.Resync(c.publisher, true))
+		c.sync()
+		c.check()
+		if stored := w.s.CurrentCounts().Postings; stored != 10 {
+			t.Fatalf("after a resync the store has %d postings, want 10", stored)
+		}
+	}
+}
+
+func TestTwoPublishersOfOneContext(t *testing.T) {
+	w, first := newSingleChain(t)
+	second := w.newChain("second", first.provider)
+	first.scan(first.publish(facts.Addition, "backlog"))
+	first.ingest(facts.Removal, "kept")
+	removed := first.ingest(facts.Addition, "removed")
+	both := []*ad{first.ingest(facts.Addition, "both"), second.ingest(facts.Addition, "both")}
+	kept := second.ingest(facts.Addition, "kept")
+	second.ingest(facts.Removal, "removed")
+	w.convert()
+
+	first.sync()
+	w.requireFound(removed, false)
+	w.requireFound(kept, true)
+	second.publish(facts.Removal, "both")
+	second.sync()
+	w.requireFound(both[0], false)
+	w.requireFound(both[1], false)
+}
+
+func TestProviderOutlivesItsLastPublisher(t *testing.T) {
+	w, first := newSingleChain(t)
+	second := w.newChain("second", first.provider)
+	first.ingest(facts.Addition, "x")
+	second.ingest(facts.Addition, "y")
+	w.convert()
+	w.must(w.reader.Forget(t.Context(), second.publisher))
+	if p, ok, err := records.On(w.s).Provider(first.provider); err != nil || !ok || p.Publisher != first.publisher {
+		t.Fatalf("got %+v, %v, %v; want the provider with its remaining publisher", p, ok, err)
+	}
+	first.check()
+}
+
+func TestSharedChainOutlivesItsFirstPublisher(t *testing.T) {
+	w, first := newSingleChain(t)
+	shared := *first.ingest(facts.Addition, "x")
+	second := w.newChain("second", first.provider)
+	shared.Publisher = second.publisher
+	second.ads = []*ad{&shared}
+	second.scan(&shared)
+	second.apply(&shared)
+	second.ingest(facts.Addition, "y")
+	w.convert()
+	second.sync()
+	w.must(w.reader.Forget(t.Context(), first.publisher))
+	second.check()
+}
+
+func TestExcludedAdvertisementsStayExcluded(t *testing.T) {
+	w, c := newSingleChain(t)
+	ads := []*ad{c.publish(facts.Addition, "x"), c.publish(facts.Addition, "y")}
+	c.scan(ads...)
+	w.must(chains.On(w.s).SetMark(c.publisher, ads[1].AdRef))
+	w.convert()
+	c.publish(facts.Addition, "z")
+	c.sync()
+	w.requireFound(ads[0], false)
+	w.must(w.reader.Resync(c.publisher, false))
+	c.sync()
+	c.check()
+}
+
+func TestOperatorRequestsSurvive(t *testing.T) {
+	for _, isResync := range []bool{false, true} {
+		w, c := newSingleChain(t)
+		applied, rejected := c.ingest(facts.Addition, "x"), c.publish(facts.Addition, "y")
+		c.scan(rejected)
+		c.reject(rejected)
+		c.ingest(facts.Addition, "z")
+		request := rows.Revisit{Ads: []cid.Cid{rejected.Ad.Ad}}
+		if isResync {
+			request = rows.Revisit{All: true}
+		}
+		w.must(chains.On(w.s).AddRevisit(c.publisher, request))
+		w.convert()
+		c.sync()
+		w.requireFound(rejected, true)
+		if stored := w.s.CurrentCounts().Postings; stored != 6 || applied.fetches > 0 != isResync {
+			t.Errorf("%+v: the store has %d postings, want 6; the applied entries were fetched %d times", request, stored, applied.fetches)
+		}
+	}
+}
+
+func TestSegmentsAreBornAtLastWrite(t *testing.T) {
+	w, c := newSingleChain(t)
+	start := time.Now().Truncate(time.Millisecond)
+	c.ingest(facts.Addition, "x")
+	w.must(w.s.Close())
+	closed := time.Now()
+	for time.Since(closed) < 2*time.Millisecond { // the clock of segments has a resolution of a millisecond
+	}
+	w.open(w.fs)
+	for _, s := range w.reader.Logs.Segments(c.publisher) {
+		if born := s.ID.Born.Wall(); born.Before(start) || born.After(closed) {
+			t.Errorf("a segment was born at %v, want a time between %v and %v", born, start, closed)
+		}
+	}
+}
+
+func TestImport(t *testing.T) {
+	for name, prepare := range map[string]func(*chain){
+		"with outcomes":    func(c *chain) { c.importAll(true) },
+		"without outcomes": func(c *chain) { c.importAll(false) },
+		"forked since": func(c *chain) {
+			c.publish(facts.Neutral, "")
+			c.importAll(true)
+			c.ads = c.ads[:len(c.ads)-1]
+			c.publish(facts.Neutral, "")
+		},
+		"during a resync": func(c *chain) {
+			c.importAll(true)
+			c.w.must(chains.On(c.w.s).AddRevisit(c.publisher, rows.Revisit{All: true}))
+			for _, a := range c.ads {
+				c.w.must(chains.On(c.w.s).AddAgain(c.publisher, []rows.AdRef{a.AdRef}, true))
+			}
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w, c := newSingleChain(t)
+			for _, context := range []string{"reused", "removed later", "kept", "kept"} {
+				c.publish(facts.Addition, context)
+			}
+			c.publish(facts.Removal, "reused")
+			c.publish(facts.Addition, "reused")
+			prepare(c)
+			w.convert()
+			c.publish(facts.Removal, "removed later")
+			c.sync()
+			c.check()
+			for _, c.lostEntries = range []bool{true, false} {
+				w.must(w.reader.Resync(c.publisher, true))
+				c.sync()
+				c.check()
+				if counts := w.s.CurrentCounts(); counts.Postings != 6 || counts.Records != 2 {
+					t.Fatalf("after a resync the store has %+v, want 6 postings in 2 records", counts)
+				}
+			}
+		})
+	}
+}
