@@ -121,10 +121,23 @@ func (t *Tx) Ad(id facts.AdID) *Ad {
 	return a
 }
 
+// Peek is like Ad, but cheaper, because it neither loads the advertisement's context nor makes it a part of the transaction. The result
+// is not kept up to date, and must not be changed or passed to other methods of t.
+func (t *Tx) Peek(id facts.AdID) *Ad {
+	if a := t.ads.byKey[id]; a != nil {
+		return a
+	}
+	if a := t.loadAd(id); a.row.Reset == t.Head.Reset {
+		return a
+	}
+	return t.Ad(id)
+}
+
 // loadAd returns the state that an advertisement had when its row was written.
 func (t *Tx) loadAd(id facts.AdID) *Ad {
 	a := &Ad{ID: id}
 	a.stored = readInto(t, rows.AdKey(t.log.number, id), &a.row)
+	a.entries = make([]*entry, 0, len(a.row.Entries)+1)
 	for _, name := range a.row.Entries {
 		a.entries = append(a.entries, t.indexedEntry(name))
 	}
@@ -139,8 +152,8 @@ func (t *Tx) loadAd(id facts.AdID) *Ad {
 // and its items to their new places in the context.
 func (t *Tx) refresh(a *Ad) {
 	if a.row.Reset != t.Head.Reset {
-		// An upload starts over, because the chain may be read again to repair lost postings.
-		a.row = rows.AdIndex{Reset: t.Head.Reset, Upload: rows.Upload{Record: a.row.Upload.Record, IsRefill: a.row.Upload.IsRefill}}
+		t.discardUpload(&a.row) // an upload starts over, because the chain may be read again to repair lost postings
+		a.row = rows.AdIndex{Reset: t.Head.Reset}
 		a.queued, a.counted = queuePlace{}, false
 	}
 	a.adState = foldAd(a.entries, t.Head.Reset, t.Head.Cancelled)
@@ -247,7 +260,7 @@ func (t *Tx) Restore(a *Ad, ad, previous cid.Cid, body *facts.Body) {
 // PositionOf returns the current position of the advertisement that a value was taken from. It is the zero value if a Reset has voided it.
 func (t *Tx) PositionOf(origin facts.Origin) facts.Position {
 	if !origin.Ad.IsZero() {
-		if a := t.Ad(origin.Ad); a.Read {
+		if a := t.Peek(origin.Ad); a.Read {
 			return a.Position
 		}
 	}

@@ -78,7 +78,7 @@ func (t *Tx) writeAd(a *Ad) {
 
 // discardUpload ends an unfinished attempt to store an addition. The postings of a refill stay, because they belong to an item.
 func (t *Tx) discardUpload(w *rows.AdIndex) {
-	if w.Upload.Record != 0 && !w.Upload.IsRefill {
+	if w.Upload.Record != 0 && !w.Upload.IsRefill && !t.readOnly {
 		t.Fail(records.DiscardPostings(t.Rows, w.Upload.Record, w.Upload.Multihashes))
 	}
 	w.Upload = rows.Upload{}
@@ -92,7 +92,7 @@ func (t *Tx) writeRow(key, stored []byte, w rows.Row, exists bool) {
 		}
 		return
 	}
-	if value := rows.Encode(w); !bytes.Equal(value, stored) {
+	if value := t.store.encoder.Encode(w); !bytes.Equal(value, stored) {
 		t.Fail(t.Rows.Set(key, value))
 	}
 }
@@ -101,7 +101,7 @@ func (t *Tx) writeRow(key, stored []byte, w rows.Row, exists bool) {
 func (t *Tx) writeSummary() {
 	l := t.log
 	if t.Head != l.head {
-		t.Fail(t.Rows.Set(rows.LogKey(rows.PrefixHead, l.number), rows.Encode(&t.Head)))
+		t.Fail(t.Rows.Set(rows.LogKey(rows.PrefixHead, l.number), t.store.encoder.Encode(&t.Head)))
 	}
 	isBehind := t.Head.Purging
 	for number, s := range t.segments {
@@ -109,7 +109,7 @@ func (t *Tx) writeSummary() {
 			t.Fail(t.Rows.Delete(rows.SegmentKey(l.number, number)))
 			continue
 		}
-		t.Fail(t.Rows.Set(rows.SegmentKey(l.number, number), rows.Encode(s)))
+		t.Fail(t.Rows.Set(rows.SegmentKey(l.number, number), t.store.encoder.Encode(s)))
 		isBehind = isBehind || s.Applied < s.Length
 	}
 	if t.Head == (rows.LogHead{}) {

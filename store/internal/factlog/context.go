@@ -122,10 +122,17 @@ func (c *Context) Outdated() facts.AdID {
 		return facts.AdID{}
 	}
 	newest := c.Newest()
-	if description := c.Description(); description != nil && description.Source == newest {
+	if description := c.Description(); description != nil && description.Source == newest && c.reachesAllItems(description) {
 		return facts.AdID{}
 	}
 	return newest
+}
+
+// reachesAllItems reports whether a description has given its metadata to every member that has an item of the context. A Stored entry
+// leaves out the metadata if its writer knows of no other item, but another reader may have stored one concurrently.
+func (c *Context) reachesAllItems(description *facts.Entry) bool {
+	items := c.row.Classes[rows.Items]
+	return description.Body != nil || items.Count == 1 && items.First.Name == c.row.Description
 }
 
 // describe applies a Stored or Described entry to the metadata of its context.

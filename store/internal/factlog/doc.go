@@ -13,13 +13,14 @@
 //
 // # Rows
 //
-// The log is stored as it is, with one row for each entry. Two indexes refer to those rows by name, and two lists say what needs work:
+// The log is stored as it is, with one row for each entry. Two indexes refer to those rows by name, and three lists say what needs work:
 //
 //	entries     name → entry                                           rows.LogEntry    entries.go, apply.go
 //	ads         advertisement → its entries, and the link to it        rows.AdIndex     ad.go
 //	contexts    context → its advertisements and items, by position    rows.ContextIndex  context.go, members.go
 //	queues      the advertisements that need work, by position                          queue.go
 //	dirty       the contexts that need work                                             context.go
+//	uploads     the advertisements whose postings are incomplete                        commit.go
 //
 // The state of an advertisement is the fold of its few entries. Its place in its context and in a queue is a function of that state. A
 // transaction loads what it touches, computes those places again, and writes the differences when it ends (commit.go).

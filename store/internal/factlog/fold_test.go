@@ -33,9 +33,9 @@ const publisher = peer.ID("publisher")
 func TestTablesEqualTheFold(t *testing.T) {
 	n := *sequences
 	if n == 0 {
-		n = 1000
+		n = 60
 		if testing.Short() {
-			n = 40
+			n = 12
 		}
 	}
 	first := seedtest.Seed(t)

@@ -69,10 +69,26 @@ func (t *Tx) Queue(queue rows.Queue, page Page) (ads []*Ad) {
 	if t.Head.Queued[queue] == 0 {
 		return nil // a scan might have to skip many deleted rows
 	}
+	if only := t.onlyMember(queue); only != nil && !page.NewestFirst && page.After.Before(only.queued.position) {
+		return []*Ad{only} // the usual case of a live advertisement needs no seek
+	}
 	for _, key := range t.queueKeys(queue, page) {
 		ads = append(ads, t.Ad(key.Ad))
 	}
 	return ads
+}
+
+// onlyMember returns the member of a queue of length 1 if the transaction has loaded it, and otherwise nil.
+func (t *Tx) onlyMember(queue rows.Queue) *Ad {
+	if t.Head.Queued[queue] != 1 {
+		return nil
+	}
+	for _, a := range t.ads.all {
+		if a.queued.queue == queue {
+			return a
+		}
+	}
+	return nil
 }
 
 func (t *Tx) queueKeys(queue rows.Queue, page Page) (keys []rows.LogKeyParts) {

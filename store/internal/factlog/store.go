@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
@@ -23,10 +24,14 @@ type Store struct {
 	s *state.State
 	// Upkeep must be passed to the engine, which runs it in the background. It finishes what Forget and a late Reset have begun.
 	Upkeep *engine.Task
+	// Now reads the wall clock. A benchmark may replace it before the first transaction.
+	Now func() time.Time
 
 	// These maps and their values are written with both the transaction lock and the view lock held, so either suffices to read them.
 	logs   map[peer.ID]*log
 	behind map[peer.ID]bool // the logs that need upkeep
+
+	encoder rows.Encoder // guarded by the transaction lock
 }
 
 // log is the in-memory state of one publisher's log.
@@ -60,7 +65,7 @@ func (l *log) needsUpkeep() bool {
 
 // New returns the logs of a store that is not open yet.
 func New(s *state.State) *Store {
-	c := &Store{s: s}
+	c := &Store{s: s, Now: time.Now}
 	c.Upkeep = engine.NewTask("cannot update the tables of a publisher's log; will retry", c.upkeep)
 	return c
 }

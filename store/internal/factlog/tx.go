@@ -25,7 +25,7 @@ const (
 	entryBytes   = 64
 	postingBytes = 9
 
-	// defaultStepAds limits the work that one transaction does beyond its own entries. It keeps a transaction below about 10 ms.
+	// defaultStepAds limits the work that one transaction does beyond its own entries. Such a transaction takes some tens of milliseconds.
 	defaultStepAds = 256
 )
 
@@ -94,7 +94,7 @@ func (t *Tx) StepSize() int {
 func (t *Tx) Tick() segment.Time {
 	wall := t.backdated
 	if wall.IsZero() {
-		wall = time.Now()
+		wall = t.store.Now()
 	}
 	t.clock = t.clock.Next(wall)
 	return t.clock

@@ -96,6 +96,7 @@ func (t *Tx) purge() {
 			t.setSegment(number, nil)
 		} else {
 			t.changeSegment(number).Applied = 0
+			t.Head.Reading.NeedsReset = true
 		}
 	}
 	t.Rows.After(t.store.s.Reclaims.Soon)

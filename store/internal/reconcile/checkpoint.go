@@ -24,7 +24,7 @@ func (t *tx) advanceCheckpoint() {
 		return
 	}
 	from := t.placeOf(reading.Checkpoint)
-	next, at := reading.Newest, t.placeOf(reading.Newest)
+	next := reading.Newest
 	gap, waiting := t.oldestAbove(rows.Unread, from), t.oldestAbove(rows.Unstored, from)
 	switch {
 	case gap != nil && (waiting == nil || queuedAt(gap).Before(waiting.Position)):
@@ -32,9 +32,12 @@ func (t *tx) advanceCheckpoint() {
 		return
 	case waiting != nil:
 		reading.Awaited = waiting.ID
-		next, at = waiting.PreviousCID, t.placeOf(waiting.PreviousCID)
+		next = waiting.PreviousCID
 	}
-	if next.Defined() && next != reading.Checkpoint && !at.Before(from) {
+	if !next.Defined() || next == reading.Checkpoint {
+		return
+	}
+	if at := t.placeOf(next); !at.Before(from) {
 		t.setCheckpoint(next, at)
 	}
 }

@@ -36,9 +36,10 @@ func (t *tx) noteFork(a *factlog.Ad, previous cid.Cid) {
 	copy(reading.Abandoned[1:], reading.Abandoned[:])
 	reading.Abandoned[0], reading.Awaited = branch, facts.AdID{}
 
-	// Only a walk that reads the chain again stops at an advertisement that was verified before. The chain no longer has that one.
+	// Only a walk that reads the chain again stops at an advertisement that was verified before. If the publisher has failed to serve it,
+	// the chain no longer has it. Otherwise this may be no fork, because a stale head looks the same.
 	for _, gap := range t.Queue(rows.Unread, factlog.Page{After: branch.After, Limit: t.StepSize()}) {
-		if gap.WasVerified && !gap.Read && branch.Contains(queuedAt(gap)) {
+		if gap.WasVerified && !gap.Read && !gap.Trouble().IsZero() && branch.Contains(queuedAt(gap)) {
 			t.waive(gap, facts.Excluded, "")
 		}
 	}

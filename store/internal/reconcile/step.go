@@ -26,7 +26,7 @@ func (t *tx) step() {
 		}
 	}
 	t.Flush()
-	if slices.ContainsFunc(t.Loaded(), t.isUnfetchable) {
+	if t.Head.Reading.NeedsReset || slices.ContainsFunc(t.Loaded(), t.isUnfetchable) {
 		t.readAgain()
 	}
 	if head := &t.Head; !head.Reading.NeedsHead && head.Queued[rows.Unread]+head.Queued[rows.Unstored] == 0 {
@@ -100,4 +100,7 @@ func (t *tx) isUnfetchable(a *factlog.Ad) bool {
 }
 
 // readAgain makes the reader walk the whole chain again, without undoing what an operator has decided.
-func (t *tx) readAgain() { t.Write(facts.Entry{Op: facts.Reset, KeepsWaivers: true}) }
+func (t *tx) readAgain() {
+	t.Write(facts.Entry{Op: facts.Reset, KeepsWaivers: true})
+	t.Head.Reading.NeedsReset = false
+}

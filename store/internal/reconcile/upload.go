@@ -186,7 +186,7 @@ func (t *tx) currentMetadata(c *factlog.Context, a *factlog.Ad) (facts.AdID, *fa
 		return newest.ID, metadataOf(newest.Body)
 	}
 	description := c.Description()
-	if description == nil || description.Source != newest.ID {
+	if description == nil || description.Source != newest.ID || !c.Outdated().IsZero() {
 		return a.ID, body
 	}
 	if description.Body != nil {
@@ -207,11 +207,15 @@ func (u *Upload) Close() {
 		return
 	}
 	// If the addition was removed in the meantime, a reclaim pass may have missed the latest postings. After an error, they only take space.
-	_, _ = u.r.Logs.Update("discard multihashes of", u.publisher, func(t *factlog.Tx) error {
-		if err := u.checkNotRecovered(); err != nil || !t.Head.Purging && t.Ad(u.ad).Upload().Record == u.row.Record {
+	_, _ = u.r.s.ChangeSeq("discard multihashes of", u.publisher, func(st *state.Tx) error {
+		isResumable := false
+		err := u.r.Logs.ViewIn(st, u.publisher, func(t *factlog.Tx) {
+			isResumable = !t.Head.Purging && t.Ad(u.ad).Upload().Record == u.row.Record
+		})
+		if err = cmp.Or(err, u.checkNotRecovered()); err != nil || isResumable {
 			return cmp.Or(err, engine.ErrStop)
 		}
-		return discardUnlessItem(t.Rows, u.row)
+		return discardUnlessItem(st, u.row)
 	})
 }
 

@@ -204,7 +204,7 @@ func (t *tx) placeOf(ad cid.Cid) facts.Position {
 	if !ad.Defined() {
 		return facts.Position{}
 	}
-	a := t.Ad(t.id(ad))
+	a := t.Peek(t.id(ad))
 	if !a.Read && a.Inherited != nil && t.Head.Reset < a.Inherited.Time {
 		return a.Inherited.Position
 	}

@@ -1,6 +1,8 @@
 package rows
 
 import (
+	"math"
+
 	"github.com/signpost-index/signpost/internal/content/facts"
 	"github.com/signpost-index/signpost/internal/content/segment"
 )
@@ -26,6 +28,16 @@ type LogEntry struct {
 // DecodeLogEntry decodes a row into w, in which only the name may be set.
 func DecodeLogEntry(w *LogEntry, b []byte) error { return decode(w, b) }
 
+// Encoder encodes rows without allocating. A transaction on a log encodes each row that it has loaded, to find those that have changed.
+type Encoder struct{ c codec }
+
+// Encode is like the function Encode, but the result is valid only until the next call.
+func (e *Encoder) Encode(w Row) []byte {
+	e.c.b = e.c.b[:0]
+	w.fields(&e.c)
+	return e.c.b
+}
+
 // IsItem reports whether the row stands for a live item.
 func (w *LogEntry) IsItem() bool { return w.Op == facts.Stored && !w.Dead }
 
@@ -33,7 +45,7 @@ func (w *LogEntry) fields(c *codec) {
 	c.byte((*byte)(&w.Op))
 	c.require(w.Op < facts.NumOps)
 	hasCID, hasPreviousCID, hasBody := w.CID.Defined(), w.PreviousCID.Defined(), w.Body != nil
-	hasRecord, isOwnSource := w.Record != 0, w.Source == w.Ad
+	hasRecord, isOwnSource := w.Record != 0, w.isOwnSource()
 	c.flags(&w.StandIn, &w.Dead, &hasCID, &hasPreviousCID, &hasBody, &hasRecord, &isOwnSource, &w.Migrated)
 
 	born := w.Name.Segment.Born
@@ -78,6 +90,13 @@ func (w *LogEntry) fields(c *codec) {
 	if hasBody {
 		bodyFields(c, allocated(&w.Body))
 	}
+	c.require(hasRecord == (w.Record != 0) && hasCID == w.CID.Defined() && hasPreviousCID == w.PreviousCID.Defined())
+	c.require(isOwnSource == w.isOwnSource())
+}
+
+// isOwnSource reports whether the entry describes a context with the metadata of its own advertisement.
+func (w *LogEntry) isOwnSource() bool {
+	return w.Source == w.Ad && (w.Op == facts.Stored || w.Op == facts.Described || w.Op == facts.Adopted)
 }
 
 // contextFields encodes or decodes the fields of the entries that describe a context or one of its items.
@@ -172,8 +191,10 @@ func (c *codec) clock(v *segment.Time, base segment.Time) {
 	}
 	difference = n >> 1
 	if n&1 == 0 {
+		c.require(max(difference, -difference) <= math.MaxInt64/millisecond)
 		difference *= millisecond
 	}
+	c.require((n&1 == 0) == (difference%millisecond == 0))
 	*v = base + segment.Time(difference)
 }
 

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"crypto/sha256"
 	"encoding/binary"
+	"math"
 
 	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
@@ -50,6 +51,23 @@ func (a *LogName) fields(c *codec) {
 	c.uint32(&a.Segment)
 	c.uint32(&a.N)
 	c.require((a.Segment == 0) == (a.N == 0))
+}
+
+// fieldsAfter is like fields, but stores the differences from another name, which are small if one transaction has written both entries.
+func (a *LogName) fieldsAfter(c *codec, base LogName) {
+	c.difference(&a.Segment, base.Segment)
+	c.difference(&a.N, base.N)
+	c.require(a.Segment != 0 && a.N != 0)
+}
+
+// difference encodes or decodes a number as its difference from base.
+func (c *codec) difference(v *uint32, base uint32) {
+	n := int64(*v) - int64(base)
+	c.varint(&n)
+	c.require(-int64(base) <= n && n <= math.MaxUint32-int64(base))
+	if c.reading {
+		*v = uint32(int64(base) + n)
+	}
 }
 
 // AdID returns the keyed hash that stands for an advertisement in logs, or the zero value if ad is undefined.

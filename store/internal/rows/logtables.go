@@ -61,6 +61,8 @@ type Reading struct {
 	Newest cid.Cid // the newest head that the publisher has served
 	// NeedsHead is true if the log has no walk from that head, because of a Reset or a conversion.
 	NeedsHead bool
+	// NeedsReset is true if segments have survived an expiry. They may have the Read entry of an advertisement, but not its addresses.
+	NeedsReset bool
 	// Checkpoint is the newest advertisement such that it and all older ones are done. It never moves back, except to another branch.
 	Checkpoint     cid.Cid
 	CheckpointTime time.Time
@@ -90,7 +92,7 @@ type Interval struct{ After, Last facts.Position }
 func (i Interval) Contains(p facts.Position) bool { return i.After.Before(p) && !i.Last.Before(p) }
 
 func (w *Reading) fields(c *codec) {
-	c.flags(&w.NeedsHead, &w.IsContested, &w.RefillFailed)
+	c.flags(&w.NeedsHead, &w.NeedsReset, &w.IsContested, &w.RefillFailed)
 	c.cid(&w.Newest)
 	c.cid(&w.Checkpoint)
 	c.time(&w.CheckpointTime)
@@ -172,8 +174,10 @@ type Upload struct {
 func (w *AdIndex) fields(c *codec) {
 	hasReset, isQueued, hasLink, hasUpload := w.Reset != 0, w.Queue != NotQueued, !w.Link.IsZero(), w.Upload.Record != 0
 	c.flags(&w.Superseded, &w.Refill, &hasReset, &isQueued, &hasLink, &hasUpload, &w.Upload.IsRefill)
+	var base LogName
 	for i := range listItems(c, &w.Entries) {
-		w.Entries[i].fields(c)
+		w.Entries[i].fieldsAfter(c, base)
+		base = w.Entries[i]
 	}
 	if hasReset {
 		c.clock(&w.Reset, 0)
@@ -191,6 +195,8 @@ func (w *AdIndex) fields(c *codec) {
 		c.uvarint(&w.Upload.Multihashes)
 		text(c, &w.Upload.Cursor, MaxCursorBytes)
 	}
+	c.require(hasReset == (w.Reset != 0) && isQueued == (w.Queue != NotQueued))
+	c.require(hasLink != w.Link.IsZero() && hasUpload == (w.Upload.Record != 0))
 	w.Trouble.fields(c)
 }
 
@@ -240,37 +246,64 @@ type ContextIndex struct {
 	Dirty       bool // the context has a row under PrefixDirty
 }
 
-func (w *ContextIndex) fields(c *codec) {
-	isDeleted := w.DeletedAt != 0
-	var present [NumClasses]bool
-	for class, members := range w.Classes {
-		present[class] = members.Count > 0
-	}
-	c.flags(&w.Dirty, &isDeleted, &present[Removals], &present[Current], &present[Removed], &present[Items])
+// contextShape says which fields of a ContextIndex are stored. Most contexts have one addition, and either its item or a removal.
+type contextShape struct {
+	has, hasSeveral [NumClasses]bool
+	isDeleted       bool
+	isItemDescribed bool // the description is the newest item
+	isItemCurrent   bool // the oldest item has the position of the newest current advertisement
+	isUndescribed   bool
+}
 
-	base := segment.Time(ledgerEpoch * 1000) // each time is stored relative to the preceding one
-	member := func(m *Member) {
-		c.position(&m.Position, base)
-		m.Name.fields(c)
-		base = m.Position.Seen
+func (w *ContextIndex) shape() (s contextShape) {
+	for class, members := range w.Classes {
+		s.has[class], s.hasSeveral[class] = members.Count > 0, members.Count > 1
 	}
-	for class := range w.Classes {
-		members := &w.Classes[class]
-		if !present[class] {
+	s.isDeleted = w.DeletedAt != 0
+	s.isUndescribed = w.Description.IsZero()
+	s.isItemDescribed = s.has[Items] && w.Description == w.Classes[Items].Last.Name
+	s.isItemCurrent = s.has[Items] && s.has[Current] && w.Classes[Items].First.Position == w.Classes[Current].Last.Position
+	return s
+}
+
+// fields stores each member relative to the preceding one. These rows are in random order, so block compression does little for them.
+func (w *ContextIndex) fields(c *codec) {
+	s := w.shape()
+	c.flags(&s.has[Removals], &s.has[Current], &s.has[Removed], &s.has[Items], &s.isItemDescribed, &s.isItemCurrent, &s.isUndescribed)
+	c.flags(&s.hasSeveral[Removals], &s.hasSeveral[Current], &s.hasSeveral[Removed], &s.hasSeveral[Items], &s.isDeleted, &w.Dirty)
+
+	base := Member{Position: facts.Position{Seen: ledgerEpoch * 1000}}
+	member := func(m *Member, hasPosition bool) {
+		if hasPosition {
+			c.clock(&m.Position.Seen, base.Position.Seen)
+			c.difference(&m.Position.Below, base.Position.Below)
+		} else if c.reading {
+			m.Position = w.Classes[Current].Last.Position
+		}
+		m.Name.fieldsAfter(c, base.Name)
+		base = *m
+	}
+	for class := range NumClasses {
+		if !s.has[class] {
 			continue
 		}
-		c.uvarint(&members.Count)
-		c.require(members.Count > 0)
-		member(&members.First)
-		if members.Count > 1 {
-			member(&members.Last)
+		members := &w.Classes[class]
+		member(&members.First, class != Items || !s.isItemCurrent)
+		if s.hasSeveral[class] {
+			c.uvarint(&members.Count)
+			member(&members.Last, true)
 		} else if c.reading {
-			members.Last = members.First
+			members.Count, members.Last = 1, members.First
 		}
 	}
-	if isDeleted {
-		c.clock(&w.DeletedAt, base)
-	} else {
-		w.Description.fields(c)
+	if s.isDeleted {
+		c.clock(&w.DeletedAt, base.Position.Seen)
 	}
+	switch {
+	case s.isItemDescribed && c.reading:
+		w.Description = w.Classes[Items].Last.Name
+	case !s.isItemDescribed && !s.isUndescribed:
+		w.Description.fieldsAfter(c, base.Name)
+	}
+	c.require(s == w.shape())
 }
