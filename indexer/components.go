@@ -74,7 +74,7 @@ func (ix *Indexer) openReconciler() *reconcile.Reconciler {
 func (ix *Indexer) openLiveness() (*liveness.Tracker, error) {
 	cfg := liveness.Config{
 		Store:      ix.store,
-		Admit:      ix.policy.Admit,
+		Admit:      ix.admitPoll,
 		Head:       follow.HeadsFrom(ix.client),
 		Removed:    ix.reconciler.SweepSoon,
 		Polling:    ix.cfg.Polling,
@@ -157,6 +157,19 @@ func (ix *Indexer) newCopier() *backfill.Copier {
 // space returns the size of the store, and how much it can grow.
 func (ix *Indexer) space() diskwatch.Space {
 	return ix.disk.Space(ix.store.DiskUsage(), ix.store.Inventory.Quota())
+}
+
+// noticeRestore marks the data directory as restored if its files have been replaced by copies.
+func (ix *Indexer) noticeRestore() error {
+	if ix.store.Reader == nil || ix.cfg.DataDir == "" {
+		return nil
+	}
+	replaced, err := restore.MarkIfReplaced(ix.cfg.DataDir)
+	if replaced {
+		ix.log.Warn("the data directory is a copy, and may be older than what this indexer has reported: "+
+			"lookups without results are inconclusive until it has asked its publishers", "data", ix.cfg.DataDir)
+	}
+	return err
 }
 
 func (ix *Indexer) openRestored() *restore.Tracker {

@@ -239,7 +239,8 @@ func (ix *Indexer) open() error {
 		Store:       st,
 		Dial:        func(ai peer.AddrInfo) (ingest.Publisher, error) { return ix.client.Publisher(ai) },
 		Allowance:   ix.cfg.PublisherAllowance,
-		Allow:       ix.policy.Admit,
+		Allow:       ix.admitPoll,
+		Closed:      ix.isClosed,
 		MayPublish:  ix.policy.MayPublish,
 		MaySign:     ix.policy.MaySign,
 		Reached:     ix.liveness.Reached,
@@ -266,6 +267,9 @@ func (ix *Indexer) open() error {
 		ix.closers = append(ix.closers, ix.gossip.Close)
 	}
 	ix.handover = ix.newHandover()
+	if err := ix.noticeRestore(); err != nil {
+		return err
+	}
 	ix.restored = ix.openRestored()
 	ix.repaired = ix.newRepairedCounter()
 	ix.copier = ix.newCopier()

@@ -43,6 +43,9 @@ type Config struct {
 	// Allow returns an error if this indexer must not ingest from a publisher. Notify and Sync return that error. If
 	// Allow is nil, all publishers are allowed.
 	Allow func(publisher peer.ID) error
+	// Closed reports whether only a publisher's removals and updates are to be applied. It has an effect only if the store keeps logs of
+	// facts, and may be nil.
+	Closed func(publisher peer.ID) bool
 	// MayPublish reports whether the peer id may publish for the provider. It is called for the publisher of a chain
 	// and, unless MaySign is set, for the signer of each ad.
 	//

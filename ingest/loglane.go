@@ -17,9 +17,13 @@ import (
 	"github.com/signpost-index/signpost/store"
 )
 
+func (i *Ingester) isClosed(publisher peer.ID) bool {
+	return i.reader != nil && i.cfg.Closed != nil && i.cfg.Closed(publisher)
+}
+
 // readLoggedBacklog implements backlogReader. A log has a single backlog, which is not due while the store accepts no content.
 func (s *session) readLoggedBacklog(again bool, after job, limit int) ([]job, error) {
-	if again || !s.i.cfg.Store.Takes(s.publisher) {
+	if again || !s.i.cfg.Store.Takes(s.publisher) || s.i.isClosed(s.publisher) {
 		return nil, nil
 	}
 	waiting, err := s.i.reader.Backlog(s.publisher, after.at, limit)

@@ -26,9 +26,9 @@ import (
 // maxSkimUpdates limits the records and providers that one section updates, at about 50 bytes of memory each.
 const maxSkimUpdates = 500_000
 
-// skims reports whether there is no room to record the advertisements of a publisher.
+// skims reports whether there is no room, or no permission, to record the advertisements of a publisher.
 func (i *Ingester) skims(publisher peer.ID) bool {
-	if i.diskQuota.Full() {
+	if i.diskQuota.Full() || i.isClosed(publisher) {
 		return true
 	}
 	paused := i.cfg.Store.PausesChains.Load()

@@ -71,3 +71,6 @@ func (r *Reader) TakeOver(publisher peer.ID, ad cid.Cid, height uint64) error {
 		return nil
 	})
 }
+
+// HasLog reports whether the store has any entries of a publisher.
+func (r *Reader) HasLog(publisher peer.ID) bool { return len(r.Logs.Segments(publisher)) > 0 }
