@@ -61,6 +61,9 @@ type pendingCursor struct {
 //
 // Loading is idempotent. Content that an operator has removed since the load started stays removed.
 func (c Store) Loader(name string) (*Loader, error) {
+	if err := c.s.CheckRanges(); err != nil {
+		return nil, err
+	}
 	if name == "" || len(name) > rows.MaxLoadName {
 		return nil, fmt.Errorf("the name of the bulk load has %d bytes, want 1 to %d: %w", len(name), rows.MaxLoadName, rows.ErrInvalid)
 	}

@@ -36,6 +36,9 @@ type Merge struct {
 func (c Store) Begin(
 	ctx context.Context, described []exchange.Chain, mayPublish func(publisher, provider peer.ID) bool, pause func() error,
 ) (*Merge, error) {
+	if err := c.s.CheckRanges(); err != nil {
+		return nil, err
+	}
 	sharing, err := c.sharingAds()
 	if err != nil {
 		return nil, err

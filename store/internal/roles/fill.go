@@ -45,6 +45,9 @@ func (c Fills) ReadPoint(publisher peer.ID) (point exchange.ReadPoint, ok bool, 
 // Hold makes the store a holder of a publisher for which it has no role. It has no content yet, and follows the chain from
 // the given point.
 func (c Fills) Hold(publisher peer.ID, from exchange.ReadPoint, addrs []string, at time.Time) error {
+	if err := c.s.CheckRanges(); err != nil {
+		return err
+	}
 	o := takeoverAt(publisher, from, at)
 	o.Addrs = addrs
 	return On(c.s).extendRanges("hold", []peer.ID{publisher}, func(t *state.Tx, _ int) error {

@@ -21,6 +21,9 @@ import (
 //
 // order compares the new checkpoint with the store's Landmarks. If the store needs it and it is inconclusive, the error is ErrUnplaced.
 func (c Fills) SkipAhead(publisher peer.ID, to exchange.ReadPoint, order exchange.Order, at time.Time) error {
+	if err := c.s.CheckRanges(); err != nil {
+		return err
+	}
 	o := takeoverAt(publisher, to, at)
 	if err := o.check(); err != nil {
 		return err

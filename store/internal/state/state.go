@@ -71,6 +71,15 @@ type State struct {
 	rowCache  *rowcache.Cache
 }
 
+// CheckRanges returns an error if the store keeps logs of facts. Content that is copied by its range would be unknown to them, and a
+// range that is claimed would never be fetched.
+func (s *State) CheckRanges() error {
+	if s.Config.Segments {
+		return errors.New("a store with segments cannot copy or claim ranges of a chain")
+	}
+	return nil
+}
+
 // Logs lets the transactions that end a publisher's role also end its log of facts.
 type Logs interface {
 	// Forget starts deleting the publisher's log and its content.

@@ -183,7 +183,10 @@ func (t *Tx) Requests(pub peer.ID) rows.Requests { return t.Publisher(pub).Reque
 // If the reported progress thereby passes skipped ads, SetRequests also updates the time of the mark. A pool measures from that time how
 // long the store has had their content. The end of a backfill also clears Assignment.Fill.
 func (t *Tx) SetRequests(pub peer.ID, w rows.Requests) error {
-	if t.State.Config.Segments {
+	if err := t.State.CheckRanges(); err != nil {
+		if w.Fill != nil {
+			return err
+		}
 		w = rows.Requests{} // the log's queues have all outstanding work
 	}
 	if t.Takes(pub) && rows.StandOf(t.Progress(pub), w).Pos > t.Stand(pub).Pos {
