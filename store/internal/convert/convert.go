@@ -100,7 +100,12 @@ func (c *converter) run(started bool) error {
 	err := c.s.UntilFailure(context.Background(), "convert the rows", func(ctx context.Context) error {
 		incarnation = c.s.Incarnation
 		// A concurrent reclaim pass would need disk space too, and its snapshot would keep the replaced rows from being freed.
-		return c.s.SerializeReclaim(func(*state.Garbage) error { return c.convertRows(ctx, started) })
+		return c.s.SerializeReclaim(func(g *state.Garbage) error {
+			if err := c.convertRows(ctx, started); err != nil {
+				return err
+			}
+			return records.ScheduleCompaction(c.s, g) // a frozen store may never write enough to free the replaced rows
+		})
 	})
 	if err != nil {
 		return err
@@ -135,7 +140,7 @@ func (c *converter) convertRows(ctx context.Context, started bool) error {
 		}
 		c.report()
 	}
-	if c.s.HasRoomToCompact() { // reclaim passes leave out the ledger, so an idle store would never get its space back
+	if c.s.HasRoomToCompact() { // the compactions of reclaim passes leave out the ledger
 		if err := c.s.EmptyLog(ctx); err != nil {
 			return err
 		}
@@ -146,14 +151,20 @@ func (c *converter) convertRows(ctx context.Context, started bool) error {
 
 // start does the work that precedes the first phase. A crash repeats all of it.
 func (c *converter) start(ctx context.Context) error {
-	if err := records.SweepRemoved(ctx, c.s); err != nil {
-		return err
-	}
-	lastWrite, err := c.writePlans()
+	found, err := c.survey()
 	if err != nil {
 		return err
 	}
-	c.progress = rows.Conversion{LastWrite: lastWrite, Salt: rand.Uint64()}
+	if err := c.checkSpace(found.outcomes); err != nil {
+		return err
+	}
+	if err := records.FinishSweep(ctx, c.s); err != nil {
+		return err
+	}
+	if err := c.writePlans(found.chains); err != nil {
+		return err
+	}
+	c.progress = rows.Conversion{LastWrite: found.lastWrite, Salt: rand.Uint64()}
 	_, err = c.s.Update(func(t *state.Tx) error { return saveProgress(t, c.progress) })
 	return err
 }
@@ -261,5 +272,6 @@ func (c *converter) report() {
 	phase := phases[c.progress.Phase]
 	// The estimate only informs the operator, so errors do not matter.
 	left, _ := c.s.Rows.EstimateDiskUsage(c.progress.From, rows.KeyEnd([]byte(phase.prefix)))
-	c.s.Config.Logger.Info("converting the store", "rows", phase.name, "phase", int(c.progress.Phase)+1, "of", len(phases), "bytesLeft", left)
+	c.s.Config.Logger.Info("converting the store",
+		"rows", phase.name, "phase", int(c.progress.Phase)+1, "of", len(phases), "bytesLeft", left)
 }

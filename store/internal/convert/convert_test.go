@@ -51,6 +51,26 @@ func TestOldLayersRefuseConvertedStore(t *testing.T) {
 	c.check()
 }
 
+// fullDisk reports that no space is free.
+type fullDisk struct{ vfs.FS }
+
+func (fullDisk) GetDiskUsage(string) (vfs.DiskUsage, error) {
+	return vfs.DiskUsage{TotalBytes: 1 << 30}, nil
+}
+
+func TestFullDiskKeepsOldFormat(t *testing.T) {
+	w, c := newSingleChain(t)
+	c.ingest(facts.Addition, "x")
+	w.must(w.s.Close())
+	if _, _, err := open.Segments(storetest.Config(fullDisk{w.fs})); !errors.Is(err, engine.ErrNoSpace) {
+		t.Fatalf("got %v, want ErrNoSpace", err)
+	}
+	w.s = storetest.Open(t, w.fs)
+	c.ingest(facts.Addition, "y")
+	c.check()
+	w.convert()
+}
+
 func TestCompleteChainIsNotReadAgain(t *testing.T) {
 	w, c := newSingleChain(t)
 	c.ingest(facts.Addition, "x")

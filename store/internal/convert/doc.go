@@ -8,7 +8,7 @@
 //     record ID. That advertisement stays pending.
 //  3. Each transaction converts a bounded number of rows and stores where the next one continues, so a crash loses only recent work.
 //  4. Memory use depends on the number of publishers, but not on the number of records or advertisements.
-//  5. A store does not open until it is completely converted.
+//  5. A store does not open until it is completely converted. If the disk lacks the room for that, the store keeps the released format.
 //
 // # Phases
 //
@@ -21,7 +21,7 @@
 //	ConvertExtensions   x → Extended entries; tombstones are deleted
 //	ConvertLedger       l → Inherited entries                                                                         ledger.go
 //	DeleteCursors       h is deleted                                                                                  chains.go
-//	ConvertChains       plans → rows.Reading; all other rows about the old chains are deleted
+//	ConvertChains       plans → rows.Reading; m is cleared, and the other rows about the old chains are deleted
 //	ResumeRequests      an operator's unfinished resync or requeue is requested again; the plans are deleted
 //
 // The rows of relayed records, roles, publishers' addresses and liveness, announces, registrations, the policy and the freeze stay as they

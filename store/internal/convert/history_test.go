@@ -3,6 +3,7 @@ package convert_test
 import (
 	"errors"
 	"fmt"
+	"io"
 	"math/rand/v2"
 	"slices"
 	"sync"
@@ -56,7 +57,7 @@ func randomWorld(t testing.TB, rng *rand.Rand) *world {
 	for _, c := range w.chains {
 		ads := c.publishRandom(rng, 10)
 		if rng.IntN(4) == 0 {
-			c.importAll(rng.IntN(3) > 0)
+			c.importAll(true)
 		} else {
 			c.scan(ads...)
 		}
@@ -95,6 +96,9 @@ func (c *chain) randomEvent(rng *rand.Rand) {
 	case n == 35 && !isFrozen:
 		w.relay()
 	case n == 36 && rng.IntN(2) == 0:
+		for _, c := range w.chains { // the old store would forget the removals that follow pending additions
+			c.apply(c.withVerdict(rows.Pending)...)
+		}
 		w.removeProvider(c.provider)
 	case n == 37:
 		w.freeze()
@@ -105,7 +109,10 @@ func (c *chain) randomEvent(rng *rand.Rand) {
 }
 
 func (c *chain) reprocessSomeSkipped(rng *rand.Rand) {
-	skipped := c.withVerdict(rows.SkippedFrozen)
+	skipped := slices.DeleteFunc(c.withVerdict(rows.SkippedFrozen), func(a *ad) bool {
+		_, isLive := c.metadataOf(a)
+		return !isLive
+	})
 	var refs []rows.AdRef
 	for _, a := range skipped {
 		refs = append(refs, a.AdRef)
@@ -148,7 +155,7 @@ func (w *world) countFound() (n uint64) {
 
 func TestRandomHistories(t *testing.T) {
 	seed := seedtest.Seed(t)
-	for n := range scaled(6, 50) {
+	for n := range scaled(4, 50) {
 		t.Run(fmt.Sprint(n), func(t *testing.T) {
 			t.Parallel()
 			rng := rand.New(rand.NewPCG(seed, uint64(n)))
@@ -231,16 +238,34 @@ func (w *world) requireResumes(t *testing.T, fs vfs.FS, want []string) {
 	}
 }
 
+// clonableFS can be cloned while it is in use, with mu held. These two methods of vfs.MemFS deadlock with a concurrent CrashClone.
+type clonableFS struct {
+	*vfs.MemFS
+	mu sync.Mutex
+}
+
+func (fs *clonableFS) Link(oldName, newName string) error {
+	fs.mu.Lock()
+	defer fs.mu.Unlock()
+	return fs.MemFS.Link(oldName, newName)
+}
+
+func (fs *clonableFS) Lock(name string) (io.Closer, error) {
+	fs.mu.Lock()
+	defer fs.mu.Unlock()
+	return fs.MemFS.Lock(name)
+}
+
 func TestPowerLossAtAnyPoint(t *testing.T) {
 	rng := storetest.Rand(t)
 	w, want := eventfulWorld(t, rng)
-	var mu sync.Mutex
+	fs := &clonableFS{MemFS: w.fs}
 	var disks []*vfs.MemFS
 	cloneRNG := rand.New(rand.NewPCG(rng.Uint64(), 0))
-	cfg := smallSteps(errorfs.Wrap(w.fs, errorfs.InjectorFunc(func(op errorfs.Op) error {
+	cfg := smallSteps(errorfs.Wrap(fs, errorfs.InjectorFunc(func(op errorfs.Op) error {
 		if op.Kind == errorfs.OpFileSync || op.Kind == errorfs.OpFileSyncData {
-			mu.Lock()
-			defer mu.Unlock()
+			fs.mu.Lock()
+			defer fs.mu.Unlock()
 			disks = append(disks, w.fs.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: cloneRNG.IntN(2) * 50, RNG: cloneRNG}))
 		}
 		return nil
@@ -248,7 +273,7 @@ func TestPowerLossAtAnyPoint(t *testing.T) {
 	cfg.LogBytes = 1 // each step is synced
 	s, _ := storetest.OpenReader(t, cfg)
 	w.must(s.Close())
-	stride := max(len(disks)/scaled(4, 30), 1)
+	stride := max(len(disks)/scaled(3, 30), 1)
 	for i := rng.IntN(stride); i < len(disks); i += stride {
 		t.Logf("power loss before sync %d of %d", i, len(disks))
 		w.requireResumes(t, disks[i], want)

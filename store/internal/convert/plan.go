@@ -75,22 +75,32 @@ func (o oldChain) plan() rows.ChainPlan {
 	return p
 }
 
-// writePlans stores the plan of each chain, and returns the time of the store's last write.
-//
-// That is the latest time in the ledger and the checkpoints, because every change of content also writes one of those. The times of the
-// files would not do, because a copy or a restore changes them.
-func (c *converter) writePlans() (lastWrite time.Time, err error) {
-	chains := make(map[peer.ID]*oldChain)
+// survey is what the conversion reads before it writes anything.
+type survey struct {
+	chains   map[peer.ID]*oldChain
+	outcomes uint64 // the number of ledger rows
+	// lastWrite is the latest time in the ledger and the checkpoints, because every change of content also writes one of those. The times
+	// of the files would not do, because a copy or a restore changes them.
+	lastWrite time.Time
+}
+
+func (c *converter) survey() (*survey, error) {
+	found := &survey{chains: make(map[peer.ID]*oldChain)}
 	c.s.View(func(v state.View) {
 		for publisher, p := range v.Publishers() {
-			chains[publisher] = &oldChain{Publisher: p, isFrozen: v.Frozen()}
-			lastWrite = later(lastWrite, p.Progress.MarkTime)
+			found.chains[publisher] = &oldChain{Publisher: p, isFrozen: v.Frozen()}
+			found.lastWrite = later(found.lastWrite, p.Progress.MarkTime)
 		}
 	})
-	lastOutcome, err := c.surveyLedger(chains)
-	if err := errors.Join(err, c.surveyLeaning(chains)); err != nil {
-		return time.Time{}, err
+	err := errors.Join(c.surveyLedger(found), c.surveyLeaning(found.chains))
+	if now := time.Now(); found.lastWrite.Before(earliestWrite) || found.lastWrite.After(now) {
+		found.lastWrite = now
 	}
+	return found, err
+}
+
+// writePlans stores the plan of each chain.
+func (c *converter) writePlans(chains map[peer.ID]*oldChain) error {
 	for publishers := range slices.Chunk(slices.Collect(maps.Keys(chains)), c.stepRows()) {
 		_, err := c.s.Update(func(t *state.Tx) error {
 			for _, publisher := range publishers {
@@ -103,14 +113,10 @@ func (c *converter) writePlans() (lastWrite time.Time, err error) {
 			return nil
 		})
 		if err != nil {
-			return time.Time{}, err
+			return err
 		}
 	}
-	lastWrite = later(lastWrite, lastOutcome)
-	if now := time.Now(); lastWrite.Before(earliestWrite) || lastWrite.After(now) {
-		return now, nil
-	}
-	return lastWrite, nil
+	return nil
 }
 
 // earliestWrite precedes all releases. An earlier time comes from a clock that was not set, and could be taken for an inherited position.
@@ -123,20 +129,21 @@ func later(a, b time.Time) time.Time {
 	return a
 }
 
-// surveyLedger reads the whole ledger, and returns the time of its newest row.
-func (c *converter) surveyLedger(chains map[peer.ID]*oldChain) (newest time.Time, err error) {
-	err = engine.ScanPrefix(c.s.Rows, []byte{rows.PrefixLedger}, func(_, v []byte) error {
+func (c *converter) surveyLedger(found *survey) error {
+	return engine.ScanPrefix(c.s.Rows, []byte{rows.PrefixLedger}, func(_, v []byte) error {
 		w, err := rows.Decode[rows.Ledger](v)
 		if err != nil {
 			return err
 		}
-		newest = later(newest, w.Time)
+		found.outcomes++
+		found.lastWrite = later(found.lastWrite, w.Time)
 		isJump := w.Outcome() == exchange.OutcomeMarkedDone || w.Reason == exchange.ImportedReason
 		if !isJump && w.Verdict != rows.SkippedFrozen {
 			return nil
 		}
 		publisher, err := c.s.Peers.Name(c.s.Rows, w.Publisher)
-		switch chain := chains[publisher]; {
+		chain := found.chains[publisher]
+		switch {
 		case chain == nil || w.Pos <= chain.Progress.Epoch:
 		case isJump:
 			chain.newestJump = max(chain.newestJump, w.Pos)
@@ -145,7 +152,6 @@ func (c *converter) surveyLedger(chains map[peer.ID]*oldChain) (newest time.Time
 		}
 		return err
 	})
-	return newest, err
 }
 
 func (c *converter) surveyLeaning(chains map[peer.ID]*oldChain) error {

@@ -175,7 +175,8 @@ func (c *chain) importAll(listsAds bool) {
 	head.Pos = importedAt
 	loader, err := load.On(s).Loader("storetheindex")
 	c.w.must(err)
-	c.w.must(records.On(s).RegisterProvider(records.Provider{ID: c.provider, Publisher: c.publisher, Addrs: head.addrs, LastAd: head.Ad.Ad}))
+	provider := records.Provider{ID: c.provider, Publisher: c.publisher, Addrs: head.addrs, LastAd: head.Ad.Ad}
+	c.w.must(records.On(s).RegisterProvider(provider))
 	c.w.must(chains.On(s).SetMark(c.publisher, rows.AdRef{Ad: head.Ad.Ad, Pos: importedAt}))
 	for _, a := range c.ads {
 		a.verdict = rows.Applied
@@ -349,7 +350,8 @@ func (c *chain) sync() (read int) {
 		for _, waiting := range must(r.Backlog(c.publisher, facts.Position{}, 1000)) {
 			c.fetch(waiting.CID)
 		}
-		if reading := r.Logs.Head(c.publisher).Reading; !reading.NeedsHead && reading.Checkpoint == c.head().Ad.Ad || c.w.s.Frozen.Load() {
+		reading := r.Logs.Head(c.publisher).Reading
+		if !reading.NeedsHead && reading.Checkpoint == c.head().Ad.Ad || c.w.s.Frozen.Load() {
 			return read
 		}
 	}
@@ -409,8 +411,8 @@ func (c *chain) check() {
 		for _, mh := range a.mhs {
 			found := storetest.Found(c.w.t, c.w.s, mh)
 			if isLive && found[string(a.ContextID)] != metadata || !isLive && len(found) > 0 {
-				c.w.t.Fatalf("the addition of %s at %d (%s) has the results %v, want metadata %q: %v", a.ContextID, a.Pos, a.verdict, found,
-					metadata, isLive)
+				c.w.t.Fatalf("the addition of %s at %d (%s) has the results %v, want metadata %q: %v",
+					a.ContextID, a.Pos, a.verdict, found, metadata, isLive)
 			}
 		}
 	}

@@ -123,8 +123,8 @@ func (t *tx) placeMigratedFrom(a *factlog.Ad, from facts.Position) {
 	}
 }
 
-// migratedItemOf returns the record ID of the migrated item that a refill of an addition goes to, or 0 if there is none. Other items can lie
-// between the two, because a record also spans the additions that the old store had skipped or rejected.
+// migratedItemOf returns the record ID of the migrated item that a refill of an addition goes to, or 0 if there is none. Other items can
+// lie between the two, because a record also spans the additions that the old store had skipped or rejected.
 func (t *tx) migratedItemOf(a *factlog.Ad) uint64 {
 	return t.Context(a.Context).MigratedItemFrom(a.Position)
 }

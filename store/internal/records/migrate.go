@@ -10,8 +10,14 @@ import (
 
 // This file has the changes with which package convert gives old records the form that items.go expects.
 
-// SweepRemoved deletes the records of removed providers now, instead of in the background.
-func SweepRemoved(ctx context.Context, s *state.State) error { return sweepRemoved(ctx, s) }
+// FinishSweep deletes the records of removed providers now, instead of in the background.
+func FinishSweep(ctx context.Context, s *state.State) error { return sweepRemoved(ctx, s) }
+
+// ScheduleCompaction makes the background task compact the rows, as after a reclaim pass. It must be called within SerializeReclaim.
+func ScheduleCompaction(s *state.State, g *state.Garbage) error {
+	_, err := s.Update(func(t *state.Tx) error { return setUncompacted(t, g, true) })
+	return err
+}
 
 // DropGeneration removes a generation that has a row of its own, and lists its postings as garbage.
 func DropGeneration(t *state.Tx, recID uint64, gen rows.Generation) error {
