@@ -15,8 +15,10 @@ func (t *Tx) Flush() {
 	for i := 0; i < len(t.contexts.all); i++ { // the list can grow
 		c := t.contexts.all[i]
 		t.moved += c.settle(t.StepSize() - t.moved)
-		if newest := c.Outdated(); !newest.IsZero() {
-			t.Ad(newest) // it is queued if its body is missing
+		// The newest advertisement is queued for as long as the context is outdated and its body is missing.
+		mayChangeQueue := t.Head.Queued[rows.Unread] > 0 || !c.Outdated().IsZero()
+		if mayChangeQueue && !c.Newest().IsZero() {
+			t.Ad(c.Newest())
 		}
 	}
 	for _, a := range t.ads.all {

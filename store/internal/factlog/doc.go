@@ -29,6 +29,6 @@
 //
 // An entry that later entries have made irrelevant is deleted, and leaves a hole in its segment. These are the Stored entry of a killed
 // item, the older descriptions of a context or a provider, older waivers, and void Read entries once their advertisement has been read
-// again. The other entries stay, but lose the payload that is no longer needed (trim.go). No fact about the order of advertisements is ever
-// dropped, so entries that arrive late, or that correct a position, have the same effect as in a complete log.
+// again. The other entries stay, but lose the payload that is no longer needed (trim.go). No fact about the order of advertisements is
+// ever dropped, so entries that arrive late, or that correct a position, have the same effect as in a complete log.
 package factlog

@@ -269,7 +269,8 @@ func (o *owner) compareContexts(tx *factlog.Tx, want model.Chain, h *history) er
 			}
 		}
 		if got.Items() != uint64(items) || got.HasRemovedItem() != hasRemoved {
-			return fmt.Errorf("context %d has %d items (removed: %t), want %d (%t)", context, got.Items(), got.HasRemovedItem(), items, hasRemoved)
+			return fmt.Errorf("context %d has %d items (removed: %t), want %d (%t)",
+				context, got.Items(), got.HasRemovedItem(), items, hasRemoved)
 		}
 
 		// The store may have deleted the newest description. It must then ask for a new one.

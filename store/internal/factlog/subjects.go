@@ -72,7 +72,7 @@ func (t *Tx) project(publisher peer.ID, e *facts.Entry) {
 	}
 }
 
-// forgetSubject deletes the subject of a void entry. If the registry shows that entry, it gets the newest one of another publisher instead.
+// forgetSubject deletes the subject of a void entry. If the registry shows that entry, it gets the newest of another log instead.
 func (t *Tx) forgetSubject(e *entry) {
 	key := t.subjectKeyOf(e)
 	if t.subject(key) != e {

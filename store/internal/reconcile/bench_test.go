@@ -64,7 +64,8 @@ func (w workload) ad(height, length uint64) reconcile.Advertisement {
 		return ad
 	}
 	ad.Body = facts.Body{
-		Provider: benchPeer, ContextID: storetest.MH(height | 1<<50)[2:], Metadata: []byte{0x80, 0x12}, Entries: storetest.CID(height | 1<<40),
+		Provider: benchPeer, ContextID: storetest.MH(height | 1<<50)[2:], Metadata: []byte{0x80, 0x12},
+		Entries: storetest.CID(height | 1<<40),
 	}
 	if w.randomMetadata > 0 {
 		ad.Metadata = randomBytes(height, w.randomMetadata)
@@ -108,7 +109,8 @@ func (o oldStore) apply(ad reconcile.Advertisement, height, pos uint64, isSupers
 	if isSuperseded {
 		_, err = storetest.TryWrite(o.s, w, records.Effect{Verdict: rows.Superseded})
 	} else {
-		_, err = storetest.TryWrite(o.s, w, storetest.Updating(storetest.Content, records.ProviderUpdate{Addrs: ad.Addrs}), storetest.MH(height))
+		effect := storetest.Updating(storetest.Content, records.ProviderUpdate{Addrs: ad.Addrs})
+		_, err = storetest.TryWrite(o.s, w, effect, storetest.MH(height))
 	}
 	return err
 }

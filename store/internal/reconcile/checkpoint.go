@@ -52,9 +52,10 @@ func (t *tx) setCheckpoint(ad cid.Cid, at facts.Position) {
 	reading.Checkpoint, reading.CheckpointTime, reading.Height = ad, time.Now().Round(0), height
 }
 
-// correctHeight replaces an estimated height, once a gap below the checkpoint has closed. The checkpoint must be the newest head.
+// correctHeight replaces an estimated height once no gap is open. The checkpoint must be the newest head. A converted log keeps the height
+// of the old store, because its own count may lack the inherited part.
 func (t *tx) correctHeight() {
-	if reading := &t.Head.Reading; t.Head.Queued[rows.Unread] == 0 {
-		reading.Height = max(reading.Height, reading.InheritedHeight+t.Head.Ads)
+	if reading := &t.Head.Reading; t.Head.Queued[rows.Unread] == 0 && !t.Head.IsConverted {
+		reading.Height = reading.InheritedHeight + t.Head.Ads
 	}
 }

@@ -159,8 +159,8 @@ func (w *world) checkSettled(m *member) {
 		want := applyInOrder(c.matching(func(a *ad) bool { return isRead[a] }))
 		skimmedOnly := c.matching(func(a *ad) bool { return c.skimmed[a] && !isRead[a] })
 		for _, a := range c.ads {
-			isInDoubt := a.context() == sharedContext || slices.ContainsFunc(skimmedOnly, func(b *ad) bool { return b.context() == a.context() })
-			w.checkAd(m, c, a, want, isRead[a], isInDoubt)
+			wasSkimmed := slices.ContainsFunc(skimmedOnly, func(b *ad) bool { return b.context() == a.context() })
+			w.checkAd(m, c, a, want, isRead[a], wasSkimmed || a.context() == sharedContext)
 		}
 		// Between concurrent readers the newest entry wins, and nothing corrects the addresses of a stale head that was skimmed.
 		if len(skimmedOnly) == 0 && len(w.sources) == 1 && len(w.members) == 1 && (len(c.skimmed) == 0 || !w.isDisordered) {
@@ -168,7 +168,7 @@ func (w *world) checkSettled(m *member) {
 		}
 		reading := m.head(c.chain).Reading
 		if m.checkpoint(c.chain) != c.head && isRead[c.head] || !w.isForked && !c.wasCut && reading.Height != c.head.height {
-			w.t.Fatalf("the checkpoint is %s at height %d, want %s at %d", m.checkpoint(c.chain), reading.Height, c.head, c.head.height)
+			w.t.Fatalf("machine %d has the checkpoint %s, want %s: %+v", m.index, m.checkpoint(c.chain), c.head, reading)
 		}
 		m.checkpoints[c] = m.checkpoint(c.chain)
 	}
@@ -250,8 +250,9 @@ func (w *world) checkPostings(m *member) {
 	stats, err := m.s.Index.Stats(0)
 	m.must(err)
 	counts := m.s.CurrentCounts()
-	if stats.Entries+stats.InMemory != want || counts.Postings != want || counts.Records != uint64(len(contexts)) || counts.Garbage != 0 {
-		w.t.Fatalf("the index has %d postings and counts %+v, want %d in %d records", stats.Entries+stats.InMemory, counts, want, len(contexts))
+	postings := stats.Entries + stats.InMemory
+	if postings != want || counts.Postings != want || counts.Records != uint64(len(contexts)) || counts.Garbage != 0 {
+		w.t.Fatalf("the index has %d postings and counts %+v, want %d in %d records", postings, counts, want, len(contexts))
 	}
 }
 

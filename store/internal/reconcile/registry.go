@@ -50,7 +50,8 @@ func (g *registry) offerAddrs(ad *Advertisement, from facts.Origin) {
 		return
 	}
 	p := g.of(ad.Provider)
-	if current := g.t.PositionOf(p.AddrsFrom); !current.IsZero() && current.Seen != from.Position.Seen && !slices.Equal(p.Addrs, ad.Addrs) {
+	current := g.t.PositionOf(p.AddrsFrom)
+	if !current.IsZero() && current.Seen != from.Position.Seen && !slices.Equal(p.Addrs, ad.Addrs) {
 		g.t.Head.Reading.IsContested = true
 	}
 	if g.t.isNewer(from, p.AddrsFrom) {

@@ -206,7 +206,7 @@ func (u *Upload) Close() {
 	if u.committed || !u.hasPut {
 		return
 	}
-	// If the addition was removed in the meantime, a reclaim pass may have missed the latest postings. After an error, they only take space.
+	// If the addition was removed in the meantime, a reclaim pass may have missed the latest postings. An error only wastes space.
 	_, _ = u.r.s.ChangeSeq("discard multihashes of", u.publisher, func(st *state.Tx) error {
 		isResumable := false
 		err := u.r.Logs.ViewIn(st, u.publisher, func(t *factlog.Tx) {

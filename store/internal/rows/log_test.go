@@ -37,8 +37,8 @@ func sampleLogRows() []Row {
 			CID: cidOf(1), PreviousCID: cidOf(2), Body: body,
 		}),
 		entry(LogEntry{}, facts.Entry{Op: facts.Read, Ad: ad, Kind: facts.Neutral, Position: at}),
-		entry(LogEntry{Record: 300}, facts.Entry{Op: facts.Stored, Ad: ad, Context: context, Position: at, Source: ad, Multihashes: 1 << 40}),
-		entry(LogEntry{StandIn: true, Dead: true}, facts.Entry{Op: facts.Stored, Ad: ad, Position: facts.InheritedPosition(9), Migrated: true}),
+		entry(LogEntry{Record: 300}, facts.Entry{Op: facts.Stored, Ad: ad, Context: context, Position: at, Source: ad, Multihashes: 300}),
+		entry(LogEntry{StandIn: true, Dead: true}, facts.Entry{Op: facts.Stored, Ad: ad, Position: at, Migrated: true}),
 		entry(LogEntry{}, facts.Entry{Op: facts.Described, Ad: ad, Context: context, Position: at, Source: other, Body: body}),
 		entry(LogEntry{Target: LogName{2, 300}}, facts.Entry{Op: facts.Killed}),
 		entry(LogEntry{Target: LogName{2, 300}}, facts.Entry{Op: facts.Adopted, Ad: ad, Position: at, StoredAt: sampleBorn - 1}),
@@ -57,8 +57,9 @@ func sampleLogRows() []Row {
 		}}),
 		&LogHead{},
 		&LogHead{
-			Forgotten: later, Purging: true, Purged: LogName{2, 300}, Reset: later, Cancelled: sampleBorn, Inherited: ad, IsConverted: true,
-			HasSynthetic: true, Refill: true, LastSegment: 300, Queued: [NumQueues]uint64{0, 1, 2, 3, 4}, Dirty: 5, Ads: 1 << 40,
+			Forgotten: later, Purging: true, Purged: LogName{2, 300}, Reset: later, Cancelled: sampleBorn, Inherited: ad,
+			IsConverted: true, HasSynthetic: true, Refill: true,
+			LastSegment: 300, Queued: [NumQueues]uint64{0, 1, 2, 3, 4}, Dirty: 5, Ads: 1 << 40,
 			Reading: Reading{
 				Newest: cidOf(1), NeedsHead: true, Checkpoint: cidOf(2), CheckpointTime: wall, Awaited: ad, IsContested: true,
 				Height: 300, InheritedHeight: 200, NeedsReset: true, RefillFailed: true, LimitFrom: cidOf(3), LimitDepth: 9,
