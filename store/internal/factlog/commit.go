@@ -10,8 +10,16 @@ import (
 	"github.com/signpost-index/signpost/store/internal/rows"
 )
 
-// Flush brings the queues up to date with the transaction's changes.
+// Flush brings the queues up to date with the transaction's changes. Another call has no effect unless there are further changes, so the
+// caller can base decisions on the result.
 func (t *Tx) Flush() {
+	for loaded := -1; loaded != len(t.contexts.all); { // finding the queue of an advertisement can load its context
+		loaded = len(t.contexts.all)
+		t.flushLoaded()
+	}
+}
+
+func (t *Tx) flushLoaded() {
 	for i := 0; i < len(t.contexts.all); i++ { // the list can grow
 		c := t.contexts.all[i]
 		t.moved += c.settle(t.StepSize() - t.moved)

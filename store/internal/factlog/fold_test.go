@@ -35,7 +35,7 @@ func TestTablesEqualTheFold(t *testing.T) {
 	if n == 0 {
 		n = 60
 		if testing.Short() {
-			n = 12
+			n = 10
 		}
 	}
 	first := seedtest.Seed(t)

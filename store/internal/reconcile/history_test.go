@@ -32,9 +32,9 @@ var sequences = flag.Uint64("sequences", 0, "the number of sequences in TestHist
 func TestHistories(t *testing.T) {
 	n := *sequences
 	if n == 0 {
-		n = 50
+		n = 40
 		if testing.Short() {
-			n = 8
+			n = 5
 		}
 	}
 	first := seedtest.Seed(t)

@@ -88,6 +88,10 @@ func (t *tx) exclude(ad cid.Cid) (more bool) {
 			more = more || i == t.StepSize()-1
 		}
 	}
+	if t.HasDirtyContexts() { // the checkpoint must not pass a removal that is still being applied
+		t.DirtyContexts(dirtyContextsPerStep)
+		return true
+	}
 	if !more && !limit.Before(t.placeOf(t.Head.Reading.Checkpoint)) {
 		t.setCheckpoint(ad, limit)
 	}
