@@ -67,15 +67,15 @@ func (b *Bridge) report(t *state.Tx, publisher peer.ID, head *rows.LogHead, adde
 	all := reading.InheritedHeight + head.Ads
 	mark, height := reading.Checkpoint, reading.Height
 	var leftOut uint64
-	if !t.Takes(publisher) && w.Pending > 0 {
+	if !t.Takes(publisher) && (w.Pending > 0 || reading.NeedsHead) {
 		// The reports count the waiting additions as skipped, which lets their checkpoint pass them. It returns after a thaw.
-		leftOut, w.Pending = w.Pending, 0
+		leftOut, w.Pending = max(w.Pending, 1), 0
 		mark, height = w.Mark.Ad, w.Height
 		if w.Scans == 0 && !reading.NeedsHead {
 			mark, height = reading.Newest, all
 		}
 	}
-	if mark != w.Mark.Ad && (mark.Defined() || head.Ads > 0) {
+	if mark != w.Mark.Ad && (mark.Defined() || head.Ads > 0 || head.IsConverted) {
 		w.Mark, w.MarkTime = rows.AdRef{}, time.Now().Round(0)
 		if mark.Defined() {
 			w.Mark = rows.AdRef{Ad: mark, Pos: max(old.Mark.Pos, w.Epoch+rows.ResetStride) + 1}
@@ -111,7 +111,8 @@ func (b *Bridge) report(t *state.Tx, publisher peer.ID, head *rows.LogHead, adde
 // Refresh derives the progress of the publishers that have a backlog again. It must be called after each change of which content the
 // store accepts.
 func (b *Bridge) Refresh() error {
-	for _, publisher := range b.reader.Logs.Select(func(head *rows.LogHead) bool { return head.Queued[rows.Unstored] > 0 }) {
+	hasBacklog := func(head *rows.LogHead) bool { return head.Queued[rows.Unstored] > 0 || head.Reading.NeedsHead }
+	for _, publisher := range b.reader.Logs.Select(hasBacklog) {
 		err := b.s.Change("report the progress of", publisher, func(t *state.Tx) error {
 			b.report(t, publisher, new(b.reader.Logs.Head(publisher)), 0)
 			return nil

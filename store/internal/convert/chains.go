@@ -40,8 +40,12 @@ func (t *step) convertChain(k, _ []byte) error {
 	}
 	if t.Publisher(publisher).Known {
 		p := t.ChangePublisher(publisher)
-		old := p.Progress // the fields that stay describe the publisher's content and its last release, but not its chain
-		p.Progress, p.Runs = rows.Progress{Multihashes: old.Multihashes, Epoch: old.Epoch, LastPeerAtRelease: old.LastPeerAtRelease}, nil
+		// The fields that stay describe the publisher's content, its last release, and how far a frozen store has skipped.
+		old := p.Progress
+		p.Progress, p.Runs = rows.Progress{
+			Multihashes: old.Multihashes, Epoch: old.Epoch, LastPeerAtRelease: old.LastPeerAtRelease,
+			Mark: old.Mark, MarkTime: old.MarkTime, Height: old.Height,
+		}, nil
 	}
 	return nil
 }

@@ -47,15 +47,16 @@ func (t *tx) noteFork(a *factlog.Ad, previous cid.Cid) {
 
 // oldestAbove returns the oldest advertisement of a queue that is above a position, and not on an abandoned branch. It may return nil.
 func (t *tx) oldestAbove(queue rows.Queue, from facts.Position) *factlog.Ad {
-	for _, a := range t.Queue(queue, factlog.Page{After: from, Limit: 1}) {
-		for _, branch := range t.Head.Reading.Abandoned {
-			if branch.Contains(queuedAt(a)) && from.Before(branch.Last) {
-				return t.oldestAbove(queue, branch.Last)
-			}
-		}
-		return a
+	page := t.Queue(queue, factlog.Page{After: from, Limit: 1})
+	if len(page) == 0 {
+		return nil
 	}
-	return nil
+	for _, branch := range t.Head.Reading.Abandoned {
+		if branch.Contains(queuedAt(page[0])) && from.Before(branch.Last) {
+			return t.oldestAbove(queue, branch.Last)
+		}
+	}
+	return page[0]
 }
 
 // queuedAt returns the position at which an advertisement is in its queue.
