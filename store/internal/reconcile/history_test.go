@@ -444,14 +444,14 @@ func (w *world) deleteProvider(m *member, _ *source) {
 	w.exchange()
 	defer w.exchange()
 	w.log(m, "delete the provider")
-	found := make(map[*source][]*ad)
+	found, wasRemoving := make(map[*source][]*ad), make(map[*source]bool)
 	for _, c := range w.sources {
-		found[c] = c.matching(m.has)
+		found[c], wasRemoving[c] = c.matching(m.has), m.hasLocalWork(c.chain)
 	}
 	m.must(m.DeleteProvider(w.t.Context(), provider))
 	for _, c := range w.sources {
 		for _, a := range found[c] {
-			if m.outcome(c.chain, a) != facts.Superseded { // an unfinished removal may have come first
+			if !wasRemoving[c] || m.waivers(c)[a] { // an unfinished removal may have come first
 				c.waived[a] = true
 			}
 		}
