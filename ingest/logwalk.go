@@ -69,7 +69,11 @@ func (s *session) readIntoLog(ctx context.Context) (worked bool, err error) {
 	if s.i.skims(s.publisher) {
 		return s.skimLogOnce(ctx)
 	}
+	wasSkimming := s.w.skim != nil
 	s.w.endSkim()
+	if wasSkimming {
+		return true, nil // the head comes first, because the log lacks the skimmed removals of what is behind its gaps
+	}
 	unread, err := s.readScans()
 	now := time.Now()
 	n := slices.IndexFunc(unread, func(sc store.Scan) bool { return s.skipBackoffBelow != 0 || !sc.Trouble.Next.After(now) })
