@@ -84,7 +84,9 @@ type source struct {
 	lost    map[*ad]bool // the publisher does not serve them for now
 	waived  map[*ad]bool
 	skimmed map[*ad]bool
-	wasCut  bool // a waiver has ended a walk, or an expiry has deleted a part of the log
+	// unreadAtSkim has, for a skimmed advertisement, those that the machine had not read then.
+	unreadAtSkim map[*ad][]*ad
+	wasCut       bool // a waiver has ended a walk, or an expiry has deleted a part of the log
 }
 
 func pick[T any](rng *rand.Rand, from []T) T { return from[rng.IntN(len(from))] }
@@ -101,6 +103,7 @@ func newWorld(t *testing.T, seed uint64) *world {
 	}
 	for i := range pick(rng, []uint64{1, 1, 1, 2}) {
 		c := &source{chain: newChain(i), lost: map[*ad]bool{}, waived: map[*ad]bool{}, skimmed: map[*ad]bool{}}
+		c.unreadAtSkim = map[*ad][]*ad{}
 		w.sources = append(w.sources, c)
 		for range 1 + rng.IntN(10) {
 			w.publish(nil, c)
@@ -243,8 +246,9 @@ func (w *world) walk(m *member, c *source, from *ad, at facts.Position) {
 	case !m.s.Takes(c.publisher) && !m.endsWalk(c.chain, from) && w.rand.IntN(4) > 0:
 		w.log(m, "skim up to %d from %s, head: %t", 2*n, from, at.IsZero())
 		ads = m.skim(c.chain, from, at, 2*n, 1+w.rand.IntN(n))
+		unread := c.matching(func(a *ad) bool { return !m.endsWalk(c.chain, a) })
 		for _, a := range ads {
-			c.skimmed[a] = true
+			c.skimmed[a], c.unreadAtSkim[a] = true, unread
 		}
 	case at.IsZero():
 		w.log(m, "read up to %d from the head %s", n, from)

@@ -66,6 +66,10 @@ func (w *world) checkPromises(m *member, c *source) {
 			if mayWait {
 				delete(m.done, r)
 			}
+			// A skim has no room to remember a removal whose addition is behind a gap. It takes effect when a walk reads it.
+			if slices.Contains(c.unreadAtSkim[r], a) && !m.endsWalk(c.chain, r) {
+				continue
+			}
 			if m.done[r] && c.head.follows(r) && m.has(a) {
 				w.t.Fatalf("lookups find %s, which %s has removed", a, r)
 			}
