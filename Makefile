@@ -48,7 +48,7 @@ export SOURCE_DATE_EPOCH ?= $(shell git log -1 --format=%ct 2>/dev/null || echo 
 
 MAKEFLAGS += --no-print-directory
 .DEFAULT_GOAL := help
-.PHONY: dist macos deb image release units chart help build test test-all modules std quick unit unit-long real-time race checks simulator simulator-long histories single-fault-histories overlapping-histories life-histories processes lint tidy fuzz bench side-by-side transports capacity rehearsal growth aging crowd scale upgrade operations bench-long soak sim tools e2e kubernetes debian interop kubo helia vuln golden ci demo
+.PHONY: dist macos deb image release units chart help build test test-all modules std quick unit unit-long real-time race checks simulator simulator-long histories single-fault-histories overlapping-histories life-histories processes lint tidy fuzz bench side-by-side transports capacity rehearsal growth aging crowd scale upgrade operations bench-long soak sim tools e2e segments kubernetes debian interop kubo helia vuln golden ci demo
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## /{printf "  %-10s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -112,7 +112,7 @@ CPUS = $(shell getconf _NPROCESSORS_ONLN)
 #   - With -trimpath, the cache also serves other clones.
 #   - Version control stamps are off because git refuses to read another user's checkout.
 SAME_FLAGS = build std quick lint unit unit-long race checks simulator simulator-long single-fault-histories overlapping-histories \
-  life-histories processes e2e kubernetes debian interop golden scale side-by-side rehearsal crowd upgrade operations
+  life-histories processes e2e segments kubernetes debian interop golden scale side-by-side rehearsal crowd upgrade operations
 $(SAME_FLAGS): export CGO_ENABLED := 0
 $(SAME_FLAGS): export GOFLAGS += -buildvcs=false -trimpath -gcflags=all=-dwarf=false
 race: export CGO_ENABLED := 1
@@ -133,7 +133,7 @@ UNIT = GOGC=400 $(TEST) -p $$((2 * $(CPUS)))
 WORKSPACE    = bin/go.work
 IN_WORKSPACE = cd e2e && export GOWORK='$(CURDIR)/$(WORKSPACE)' &&
 E2E_FLAGS    = -exec 'env -u GOWORK' -count 1
-quick lint checks simulator simulator-long single-fault-histories overlapping-histories life-histories processes e2e: $(WORKSPACE)
+quick lint checks simulator simulator-long single-fault-histories overlapping-histories life-histories processes e2e segments: $(WORKSPACE)
 
 $(WORKSPACE): go.mod
 	@mkdir -p bin
@@ -175,6 +175,7 @@ real-time: # run the remaining tests on the real clock, one stage at a time, so 
 	@$(MAKE) race
 	@$(MAKE) e2e
 	@$(MAKE) interop
+	@$(MAKE) segments
 
 modules: # download all modules up front, which takes a third of the time of fetching them during builds
 	@$(GO) mod download
@@ -336,6 +337,16 @@ tools: ## install the programs that e2e needs, or print how to: Chromium, curl, 
 
 e2e: tools ## run the process tests that the target processes omits: faults, browsers, proxies, packaging
 	@$(IN_WORKSPACE) $(TEST) $(E2E_FLAGS) -timeout 30m -parallel 8 -skip '$(PROCESS_TESTS)' .
+
+# With segments, an indexer cannot copy from another one yet. These tests of package indexer need that.
+POOL_TESTS = ^Test(Backfill|Copy|Positions|RestoredIndexer|UnobtainableRange|NewChainDoesNotClaim|HandoffThroughTheAssigner)
+SINGLE_MACHINE_FIXTURES = ^(killed|snapshot|frozen|imported|relayed|serve)$$
+
+segments: export GOFLAGS += -tags=segments
+segments: ## test a single machine with the unreleased format that has segments
+	$(GO) vet ./store
+	$(UNIT) -parallel 8 -timeout 10m -short -skip '$(TIMED)$$|$(POOL_TESTS)' ./indexer ./ingest
+	@$(IN_WORKSPACE) $(TEST) $(E2E_FLAGS) -timeout 10m -parallel 6 -run '^TestKill|^TestFixturesOpen$$/./$(SINGLE_MACHINE_FIXTURES)' .
 
 # These two run the go command in a network namespace, where it cannot download anything.
 kubernetes: modules ## test the Helm chart in a real two-node cluster; requires root, and micromamba to install the cluster's programs

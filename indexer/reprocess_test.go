@@ -8,6 +8,7 @@ import (
 
 	"github.com/signpost-index/signpost/api/health"
 	"github.com/signpost-index/signpost/ingest"
+	"github.com/signpost-index/signpost/store"
 )
 
 // TestBlockedReprocessingStaysVisible makes the publisher lose an advertisement that an unfreeze or a resync needs. Health and the status
@@ -17,6 +18,9 @@ func TestBlockedReprocessingStaysVisible(t *testing.T) {
 	for _, cause := range []string{"unfreeze", "resync"} {
 		t.Run(cause, func(t *testing.T) {
 			t.Parallel()
+			if store.Segments && cause == "unfreeze" {
+				t.Skip("a log does not fetch the skipped ads again")
+			}
 			n, a := startNode(t, nil), newPlainAuthor(t)
 			publish := func(content string) {
 				a.add(modelAd{provider: a.info.ID, context: content, content: content})

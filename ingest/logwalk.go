@@ -30,7 +30,7 @@ func (s *session) logFromHead(ctx context.Context, head *schema.SignedHead, t sy
 	if err != nil {
 		return err
 	}
-	if known {
+	if known && !t.again {
 		return reader.SawHead(s.publisher, head.Head)
 	}
 	if s.i.skims(s.publisher) {
@@ -40,7 +40,7 @@ func (s *session) logFromHead(ctx context.Context, head *schema.SignedHead, t sy
 
 	// The positions of this walk only count its ads. The log gives them their real positions.
 	w := s.newWalk(store.Scan{Next: head.Head, Pos: positionStride, Depth: t.depth})
-	w.fromHead = true
+	w.fromHead, w.again = true, t.again
 	newAds := maxExpressLanes
 	if reading := reader.Reading(s.publisher); !reading.Newest.Defined() || reading.NeedsHead {
 		newAds = min(newAds, len(t.notices)) // the walk finds a backlog, apart from the announced ads
@@ -119,7 +119,7 @@ func (w *walk) recordInLog(ctx context.Context, jobs []job, walkComplete bool) (
 	if err != nil {
 		return nil, err
 	}
-	recorded, err := reader.Record(store.Walk{Publisher: s.publisher, Ads: ads, FromHead: fromHead})
+	recorded, err := reader.Record(store.Walk{Publisher: s.publisher, Ads: ads, FromHead: fromHead, Again: w.again})
 	if err != nil {
 		return nil, err
 	}
@@ -177,6 +177,11 @@ func (w *walk) saveLimit(walkComplete bool) error {
 func (w *walk) excludeRest(ctx context.Context) error {
 	if err := w.flush(ctx, true); err != nil {
 		return err
+	}
+	if w.again { // a resync does not give up older work
+		if known, err := w.s.i.reader.EndsWalk(w.s.publisher, w.at.Next); known || err != nil {
+			return err
+		}
 	}
 	return w.s.i.reader.Exclude(w.s.publisher, w.at.Next)
 }

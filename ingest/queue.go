@@ -107,8 +107,9 @@ func (i *Ingester) Sync(publisher peer.ID, o SyncOptions) error {
 	if o.StopAt.Defined() {
 		depth = cmp.Or(depth, allAds) // without a depth, the store would assume that the entire chain is reprocessed
 	}
-	if i.reader != nil {
-		t = syncRequest{addrs: o.Addrs, explicit: true} // a log is read again as a whole, so a limit would exclude the older ads
+	if i.reader != nil && depth > 0 {
+		t.again = true // a Reset concerns the whole chain, so a limited resync is a walk that passes known ads
+		return i.enqueue(publisher, t)
 	}
 	if err := i.cfg.Store.AddRevisit(publisher, store.Revisit{All: true, Depth: depth}); err != nil {
 		return busyIfFull(err)

@@ -35,6 +35,7 @@ type syncRequest struct {
 	depth    int
 	limit    depthLimit
 	explicit bool
+	again    bool // the walk applies known ads again, up to its limit
 	// lagging is true if the last attempt found that the signed head does not include the announced ad yet. A new
 	// announce resets it.
 	lagging bool
@@ -69,7 +70,7 @@ func (t *syncRequest) merge(newer syncRequest) (over []notice) {
 		t.asked = newer.asked
 	}
 	if newer.explicit {
-		t.explicit, t.depth = true, newer.depth
+		t.explicit, t.depth, t.again = true, newer.depth, newer.again
 		t.limit = newer.limit
 	}
 	return over

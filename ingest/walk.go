@@ -95,6 +95,7 @@ type walk struct {
 	row  store.Position // the Pos of the cursor that was last saved to the store; 0 if there is none
 	last bool           // the depth limit has been reached
 
+	again     bool // the walk passes known ads; see syncRequest.again
 	refetches bool // the first ad is loaded even if it is known
 	fromHead  bool // the walk started at a head, not at a stored cursor
 	// expressAbove is the position above which ads can get an express lane.
@@ -131,7 +132,7 @@ func (w *walk) run(ctx context.Context) error {
 	defer interrupt()
 	for n := 0; ; n++ {
 		known, err := false, error(nil)
-		if w.at.Next.Defined() && (n > 0 || !w.refetches) {
+		if w.at.Next.Defined() && (n > 0 || !w.refetches) && !w.again {
 			known, err = s.isKnown(w.at.Next)
 		}
 		switch {
@@ -154,7 +155,7 @@ func (w *walk) run(ctx context.Context) error {
 			return store.ErrQuotaFull
 		case n == s.i.maxWalk:
 			return w.handleLoadError(ctx, fmt.Errorf("%w: more than %d ads in one walk; the walk resumes later", errOverBudget, n))
-		case n >= minWalkAds && s.shouldYield():
+		case n >= minWalkAds && s.shouldYield() && !w.again: // the log could not resume it
 			_, err := w.flushUnlessForked(ctx, false)
 			return err
 		}

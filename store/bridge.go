@@ -227,10 +227,8 @@ func (s *Store) refresh() error {
 
 // RemoveProvider removes a provider's registry entry, extended providers and records.
 func (s *Store) RemoveProvider(provider peer.ID) (known bool, err error) {
-	if s.bridge != nil {
-		if err := s.Reader.DeleteProvider(context.Background(), provider); err != nil {
-			return false, err
-		}
+	if s.bridge == nil {
+		return s.recordsLayer.RemoveProvider(provider)
 	}
-	return s.recordsLayer.RemoveProvider(provider)
+	return s.bridge.RemoveProvider(provider)
 }

@@ -1,6 +1,8 @@
 package store
 
 import (
+	"errors"
+
 	"github.com/signpost-index/signpost/internal/content/facts"
 	"github.com/signpost-index/signpost/store/internal/engine"
 	"github.com/signpost-index/signpost/store/internal/factlog"
@@ -42,6 +44,10 @@ func openSegments(cfg Config) (*Store, error) {
 	s, reader, reports, err := open.Bridged(cfg)
 	if err != nil {
 		return nil, err
+	}
+	// A crash may have come between a freeze or a thaw and its report. A store whose disk is full must still open.
+	if err := reports.Refresh(); err != nil && !errors.Is(err, ErrFailed) {
+		return nil, errors.Join(err, s.Close())
 	}
 	st := newStore(s)
 	st.Reader, st.bridge = reader, reports

@@ -121,7 +121,17 @@ func (b *Bridge) Refresh() error {
 			return err
 		}
 	}
-	return nil
+	return b.s.Write("report the progress of all publishers", nil, b.s.Syncer.Sync) // the reports show only what is durable
+}
+
+// IsPartial implements state.Logs.
+func (b *Bridge) IsPartial(publisher peer.ID) bool { return b.reader.Reading(publisher).IsPartial }
+
+// IsRetrying implements state.Logs. It overlooks such work while newer work is waiting too, which the reports show anyway.
+func (b *Bridge) IsRetrying(publisher peer.ID) bool {
+	head := b.reader.Logs.Head(publisher)
+	isWaiting := head.Reading.NeedsHead || head.Queued[rows.Unread]+head.Queued[rows.Unstored] > 0
+	return isWaiting && !head.Refill && head.Reading.Checkpoint.Defined() && head.Reading.Checkpoint == head.Reading.Newest
 }
 
 // Forget implements state.Logs.

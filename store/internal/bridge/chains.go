@@ -16,6 +16,7 @@ import (
 	"github.com/signpost-index/signpost/store/internal/reconcile"
 	"github.com/signpost-index/signpost/store/internal/records"
 	"github.com/signpost-index/signpost/store/internal/rows"
+	"github.com/signpost-index/signpost/store/internal/state"
 )
 
 // The methods in this file take the place of those of package chains that have the same names. An advertisement has the position of the
@@ -161,4 +162,30 @@ func (b *Bridge) ReapplyingOf() map[peer.ID]bool {
 		left[publisher] = false
 	}
 	return left
+}
+
+// RemoveProvider is like the method of records.Store, but takes time in proportion to the number of the provider's items.
+func (b *Bridge) RemoveProvider(provider peer.ID) (known bool, err error) {
+	if err := rows.CheckPeer("provider", provider); err != nil {
+		return false, err
+	}
+	hadItems := false
+	for {
+		var hasItems bool
+		err := b.s.ChangeNow("remove provider "+provider.String(), func(t *state.Tx) (err error) {
+			contexts, _, err := records.ContextsOf(t, provider, nil, 1)
+			if hasItems = len(contexts) > 0; err != nil || hasItems {
+				return err // the rest would hide those items behind the back of their logs
+			}
+			known, err = records.RemoveEmptyProvider(t, provider, hadItems)
+			return err
+		})
+		if err != nil || !hasItems {
+			return known || hadItems, err
+		}
+		hadItems = true
+		if err := b.reader.DeleteProvider(context.Background(), provider); err != nil {
+			return false, err
+		}
+	}
 }

@@ -32,7 +32,7 @@ func (t *step) convertChain(k, _ []byte) error {
 		}
 		log.Head.Reading = rows.Reading{
 			Newest: plan.Newest, NeedsHead: plan.NeedsHead, Checkpoint: at.Ad, CheckpointTime: plan.CheckpointTime,
-			Height: at.Height, InheritedHeight: plan.FloorHeight,
+			Height: at.Height, InheritedHeight: plan.FloorHeight, IsPartial: plan.IsPartial,
 		}
 	})
 	if err := t.SetRequests(publisher, rows.Requests{}); err != nil {

@@ -48,7 +48,7 @@ func (o oldChain) plan() rows.ChainPlan {
 		Resync: o.Requests.IsRepairing(), Retry: o.Requests.Ads,
 	}
 	if at.Ad.Defined() {
-		p.CheckpointTime = o.Progress.MarkTime
+		p.CheckpointTime, p.IsPartial = o.Progress.MarkTime, o.Runs.At(at.Pos).Height == 0
 	}
 	readAgainAbove := func(pos rows.Position) {
 		if pos < p.Floor {

@@ -91,7 +91,7 @@ func adoptAll(t *state.Tx, publishers []peer.ID, a exchange.Adoption) error {
 	for _, id := range publishers {
 		p := t.Publisher(id)
 		hasNoPosition := !p.Progress.Chain() && p.Progress.Multihashes > 0
-		if hasEstimatedHeight(p) || hasNoPosition {
+		if t.State.Logs == nil && (hasEstimatedHeight(p) || hasNoPosition) {
 			if err := markOffChain(t, id, a); err != nil {
 				return err
 			}

@@ -76,6 +76,9 @@ func (c Store) ProviderVersion() uint64 { return c.s.ProviderVersions.Current() 
 // A request for single advertisements is deleted once they are queued, whereas other
 // requests remain until the queue is empty.
 func (c Store) Retrying(publisher peer.ID) bool {
+	if c.s.Logs != nil {
+		return c.s.Logs.IsRetrying(publisher)
+	}
 	p := c.s.Known(publisher)
 	return len(p.Requests.Ads) > 0 || p.Progress.Again > 0 && p.Requests.IsEmpty()
 }

@@ -13,6 +13,9 @@ import (
 // or if the height is exact because it was counted from the first advertisement.
 func (c Store) EstimatedHeight(publisher peer.ID) (mark cid.Cid, height uint64, ok bool) {
 	p := c.s.Known(publisher)
+	if c.s.Logs != nil {
+		return p.Progress.Mark.Ad, p.Progress.Height, c.s.Logs.IsPartial(publisher)
+	}
 	return p.Progress.Mark.Ad, p.Progress.Height, hasEstimatedHeight(p)
 }
 

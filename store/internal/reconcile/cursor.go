@@ -17,14 +17,18 @@ func (r *Reader) StopAt(publisher peer.ID, head cid.Cid) error {
 		return err
 	}
 	return r.update("record the head of", publisher, func(t *tx) error {
-		if a := t.Ad(t.id(head)); !a.EndsWalk() && a.Link().IsZero() {
-			successor := a.ID.Synthetic().Synthetic() // the first synthetic ID is that of its echo
-			at := facts.Position{Seen: t.Tick()}
-			t.Write(facts.Entry{Op: facts.Read, Ad: successor, Previous: a.ID, PreviousCID: head, Kind: facts.Neutral, Position: at})
-		}
-		t.noteHead(head)
+		t.stopAt(head)
 		return nil
 	})
+}
+
+func (t *tx) stopAt(head cid.Cid) {
+	if a := t.Ad(t.id(head)); !a.EndsWalk() && a.Link().IsZero() {
+		successor := a.ID.Synthetic().Synthetic() // the first synthetic ID is that of its echo
+		at := facts.Position{Seen: t.Tick()}
+		t.Write(facts.Entry{Op: facts.Read, Ad: successor, Previous: a.ID, PreviousCID: head, Kind: facts.Neutral, Position: at})
+	}
+	t.noteHead(head)
 }
 
 // SetLimit stores how many advertisements a walk may still read, from the given one downwards. A depth of 0 removes the limit. The reader

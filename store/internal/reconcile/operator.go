@@ -40,6 +40,7 @@ func (r *Reader) Reject(publisher peer.ID, ad cid.Cid, reason string) (kept bool
 		t.Head.Reading.RefillFailed = t.Head.Reading.RefillFailed || kept || t.Head.Refill && a.WasVerified && !a.Read
 		a.SetRefilling(false)
 		if !kept {
+			t.Head.Reading.IsPartial = t.Head.Reading.IsPartial || !a.Read && !a.WasVerified
 			t.waive(a, facts.Rejected, reason)
 			r.countOutcome(t, facts.Rejected)
 		}
@@ -68,13 +69,13 @@ func (r *Reader) Exclude(publisher peer.ID, ad cid.Cid) error {
 func (t *tx) exclude(ad cid.Cid) (more bool) {
 	top := t.Ad(t.id(ad))
 	if !top.EndsWalk() {
+		if top.Link().IsZero() { // no walk has come here, so the whole log is older
+			t.stopAt(ad)
+		}
 		t.Write(facts.Entry{Op: facts.Waived, Ad: top.ID, Outcome: facts.Excluded, EndsWalk: true, CID: ad})
+		t.Head.Reading.IsPartial = true
 	}
 	limit := t.placeOf(ad)
-	if limit.IsZero() { // no walk has come here, so the whole log is older
-		t.Head.Reading.Newest, t.Head.Reading.NeedsHead = ad, false
-		limit.Seen = t.Tick()
-	}
 	for _, queue := range []rows.Queue{rows.Unread, rows.Unstored} {
 		page := t.Queue(queue, factlog.Page{Limit: t.StepSize()})
 		for i, a := range page {
@@ -127,7 +128,7 @@ func (r *Reader) Resync(publisher peer.ID, refill bool) error {
 		for _, waiver := range skipped {
 			t.Write(waiver)
 		}
-		t.Head.Refill = refill
+		t.Head.Refill, t.Head.Reading.IsPartial = refill, len(skipped) > 0
 		t.Head.Reading.RefillFailed = t.Head.Reading.RefillFailed && !refill
 		return nil
 	})

@@ -7,6 +7,7 @@ import (
 
 	"github.com/signpost-index/signpost/internal/content/facts"
 	"github.com/signpost-index/signpost/store/internal/records"
+	"github.com/signpost-index/signpost/store/internal/rows"
 )
 
 // registry collects what the advertisements of one transaction say about their providers, so that each provider gets one entry.
@@ -27,7 +28,9 @@ func (g *registry) of(provider peer.ID) *registration {
 	if p == nil {
 		p = &registration{Provider: facts.Provider{ID: provider}}
 		if logged := g.t.Registration(provider); logged != nil {
-			p.Provider = *logged
+			isListed, err := g.t.Rows.Has(rows.PeerKey(rows.PrefixProvider, provider))
+			g.t.Fail(err)
+			p.Provider, p.changed = *logged, !isListed // an operator has deleted the provider
 		}
 		g.providers[provider] = p
 	}
@@ -81,9 +84,7 @@ func (t *tx) offerExtension(ad *Advertisement, from facts.Origin) {
 	isContextual := len(ad.ContextID) > 0
 	switch {
 	case ad.Kind == facts.Removal && isContextual:
-		isExtended, err := records.IsExtended(t.Rows, ad.Provider, ad.ContextID)
-		t.Fail(err)
-		if !isExtended {
+		if !t.isExtended(ad) {
 			return
 		}
 	case ad.Kind == facts.Removal, ad.Extension == nil:
@@ -95,7 +96,15 @@ func (t *tx) offerExtension(ad *Advertisement, from facts.Origin) {
 	if isContextual && t.Context(t.contextKey(&ad.Body)).IsRemoved(from.Position) {
 		return
 	}
-	if current := t.Extension(ad.Provider, ad.ContextID); current == nil || t.isNewer(from, current.From) {
+	current := t.Extension(ad.Provider, ad.ContextID)
+	if current == nil || t.isNewer(from, current.From) || current.From.Ad == from.Ad && !t.isExtended(ad) {
 		t.Write(facts.Entry{Op: facts.Extended, Extension: &x})
 	}
+}
+
+// isExtended reports whether the registry has extended providers for the context of an advertisement.
+func (t *tx) isExtended(ad *Advertisement) bool {
+	isExtended, err := records.IsExtended(t.Rows, ad.Provider, ad.ContextID)
+	t.Fail(err)
+	return isExtended
 }

@@ -45,6 +45,8 @@ type Walk struct {
 	// listed, which includes the predecessor of the last one of the preceding part.
 	Ads      []Advertisement
 	FromHead bool
+	// Again asks for a resync of only these advertisements: their waivers are cancelled, and their items refilled.
+	Again bool
 }
 
 // Recorded is the state of an advertisement after Record.
@@ -69,6 +71,9 @@ func (r *Reader) Record(w Walk) (recorded []Recorded, err error) {
 		for i := range w.Ads {
 			if ads[i], err = t.read(w.Ads[i], i == 0 && w.FromHead, registry); err != nil {
 				return fmt.Errorf("advertisement %s: %w", w.Ads[i].CID, err)
+			}
+			if w.Again && ads[i].Kind != facts.Unverified {
+				t.reapply(ads[i])
 			}
 		}
 		registry.write()
@@ -166,6 +171,17 @@ func (t *tx) findItem(a *factlog.Ad) {
 		a.SetRefilling(t.Head.Refill && localItem(a) != 0)
 	case t.Head.IsConverted:
 		t.findMigratedItem(a)
+	}
+}
+
+// reapply cancels the waiver of a verified advertisement, and asks for a refill of its item.
+func (t *tx) reapply(a *factlog.Ad) {
+	isMigrated := a.Waiver != nil && a.Waiver.Outcome == facts.Applied && t.migratedItemOf(a) != 0
+	if a.Waiver != nil && !isMigrated {
+		t.Write(facts.Entry{Op: facts.Requeued, Ad: a.ID})
+	}
+	if a.Kind == facts.Addition && !t.IsSuperseded(a) && (isMigrated || localItem(a) != 0) {
+		a.SetRefilling(true)
 	}
 }
 

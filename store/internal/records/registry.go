@@ -1,6 +1,7 @@
 package records
 
 import (
+	"errors"
 	"slices"
 
 	"github.com/libp2p/go-libp2p/core/peer"
@@ -77,4 +78,16 @@ func DropExtension(t *state.Tx, publisher, provider peer.ID, contextID []byte) (
 		return false, err
 	}
 	return true, SetExtension(t, publisher, &facts.Extension{Provider: provider, ContextID: contextID})
+}
+
+// RemoveEmptyProvider is like Store.RemoveProvider, for a provider that has no items. hadItems says whether they have just been deleted.
+func RemoveEmptyProvider(t *state.Tx, provider peer.ID, hadItems bool) (known bool, err error) {
+	entry, err := removeProvider(t, provider)
+	relayed, relayedErr := removeProvider(t, rows.Relayed(provider))
+	number, numberErr := t.ProviderNumber(provider)
+	t.After(t.State.Reclaims.Soon)
+	if err := errors.Join(err, relayedErr, numberErr); err != nil || !hadItems {
+		return entry || relayed, err
+	}
+	return true, t.RenumberProvider(provider, number) // a provider's status tells a deletion by that
 }

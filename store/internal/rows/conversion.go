@@ -60,13 +60,14 @@ type ChainPlan struct {
 	FloorHeight uint64
 	Newest      cid.Cid // the newest advertisement that the old store knew
 	NeedsHead   bool    // the chain is to be read again above the floor
+	IsPartial   bool    // the old store has not read the chain from its start
 
 	Resync bool      // an operator's resync is unfinished
 	Retry  []cid.Cid // rejected advertisements that an operator has requeued
 }
 
 func (w *ChainPlan) fields(c *codec) {
-	c.flags(&w.NeedsHead, &w.Resync)
+	c.flags(&w.NeedsHead, &w.Resync, &w.IsPartial)
 	w.Checkpoint.fields(c)
 	c.time(&w.CheckpointTime)
 	c.pos(&w.Floor)

@@ -76,6 +76,8 @@ type Reading struct {
 	Height uint64
 	// InheritedHeight is the part of Height that no walk has read, because it ended at an inherited checkpoint.
 	InheritedHeight uint64
+	// IsPartial is true if walks end before the start of the chain, because its older part was imported, excluded or skipped.
+	IsPartial bool
 	// RefillFailed is true if the publisher has not served the entries of an item since LogHead.Refill was last set.
 	RefillFailed bool
 	// LimitDepth is the number of advertisements, from LimitFrom downwards, that a walk may still read. It is 0 if there is no limit.
@@ -92,7 +94,7 @@ type Interval struct{ After, Last facts.Position }
 func (i Interval) Contains(p facts.Position) bool { return i.After.Before(p) && !i.Last.Before(p) }
 
 func (w *Reading) fields(c *codec) {
-	c.flags(&w.NeedsHead, &w.NeedsReset, &w.IsContested, &w.RefillFailed)
+	c.flags(&w.NeedsHead, &w.NeedsReset, &w.IsContested, &w.RefillFailed, &w.IsPartial)
 	c.cid(&w.Newest)
 	c.cid(&w.Checkpoint)
 	c.time(&w.CheckpointTime)

@@ -80,8 +80,12 @@ func (s *State) CheckRanges() error {
 	return nil
 }
 
-// Logs lets the transactions that end a publisher's role also end its log of facts.
+// Logs is what the layers that keep roles need of the publishers' logs of facts.
 type Logs interface {
+	// IsPartial reports whether the log lacks the older part of the publisher's chain.
+	IsPartial(publisher peer.ID) bool
+	// IsRetrying reports whether advertisements at or below the publisher's checkpoint are waiting to be fetched again.
+	IsRetrying(publisher peer.ID) bool
 	// Forget starts deleting the publisher's log and its content.
 	Forget(t *Tx, publisher peer.ID) error
 	// Delete deletes what Forget has left, and reports whether the publisher then has no log.
