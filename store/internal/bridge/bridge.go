@@ -91,10 +91,12 @@ func (b *Bridge) report(t *state.Tx, publisher peer.ID, head *rows.LogHead, adde
 	if mark != reading.Newest && all > w.Height+w.Pending {
 		w.Above = all - w.Height - w.Pending
 	}
-	if w.Pending > 0 && old.Pending == 0 && head.Queued[rows.Unstored] == b.reader.Logs.Head(publisher).Queued[rows.Unstored] {
-		b.thawed.Store(publisher, true)
-	} else if w.Pending == 0 {
+	// Any change of the log can be the first to notice a thaw.
+	wasHeldBack := old.Pending == 0 && b.reader.Logs.Head(publisher).Queued[rows.Unstored] > 0
+	if w.Pending == 0 {
 		b.thawed.Delete(publisher)
+	} else if wasHeldBack {
+		b.thawed.Store(publisher, true)
 	}
 	if w != old || leftOut != t.Publisher(publisher).LeftOut {
 		p := t.ChangePublisher(publisher)
