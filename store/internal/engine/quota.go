@@ -299,7 +299,11 @@ func (q *quota) publish(f footprint, written int64) {
 
 // measureLedger estimates the value of LedgerBytes. It ignores errors, because the value only explains a full quota.
 func (q *quota) measureLedger() (bytes int64) {
-	for _, prefix := range []byte{rows.PrefixLedger, rows.PrefixAbove, rows.PrefixAd} {
+	prefixes := []byte{rows.PrefixLedger, rows.PrefixAbove}
+	if q.s.Config.Segments {
+		prefixes = []byte{rows.PrefixAd}
+	}
+	for _, prefix := range prefixes {
 		size, _ := q.s.Rows.EstimateDiskUsage([]byte{prefix}, []byte{prefix + 1})
 		bytes += int64(size)
 	}
