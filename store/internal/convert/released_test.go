@@ -59,7 +59,8 @@ func convertArchive(t *testing.T, files map[string][]byte, mhs []multihash.Multi
 		config := func() engine.Config {
 			fs := vfs.NewMem()
 			for name, content := range files {
-				storetest.Must(t, fs.MkdirAll(path.Dir(name), 0o700), database.WriteFile(fs, name, content))
+				// Under the race detector, Pebble's file system in memory overwrites the buffer that it is given.
+				storetest.Must(t, fs.MkdirAll(path.Dir(name), 0o700), database.WriteFile(fs, name, slices.Clone(content)))
 			}
 			cfg := storetest.Config(fs)
 			cfg.Dir, cfg.Secret = dir+"store", files[dir+"index-secret"]
