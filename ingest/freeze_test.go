@@ -160,6 +160,41 @@ func TestUnfrozenNodeFetchesWhatItSkipped(t *testing.T) {
 	}
 }
 
+// TestUnfreezeDuringASync unfreezes a node while it is fetching an ad. The sync that the unfreeze requests is merged with an announce.
+func TestUnfreezeDuringASync(t *testing.T) {
+	c := newTestChain(t)
+	c.put("before", testMultihashes(t, "before", 2))
+	n := openNode(t, vfs.NewMem(), c)
+	n.sync(c)
+	if err := n.store.Freeze(timeNow()); err != nil {
+		t.Fatal(err)
+	}
+	skipped := testMultihashes(t, "skipped", 2)
+	c.put("skipped", skipped)
+	n.sync(c)
+
+	slow := c.put("slow", testMultihashes(t, "slow", 2))
+	requested, released := make(chan struct{}), make(chan struct{})
+	noteRequest := sync.OnceFunc(func() { close(requested) })
+	c.setFault(func(k cid.Cid, _ ipnihttp.Hint) error {
+		if k == slow {
+			noteRequest()
+			<-released
+		}
+		return nil
+	})
+	n.notify(c, slow)
+	<-requested
+	err := n.store.Unfreeze()
+	n.notify(c, cid.Undef)
+	n.notify(c, slow)
+	close(released)
+	if err != nil {
+		t.Fatal(err)
+	}
+	n.until("the skipped content is found", func() bool { return len(n.found(skipped[1])) > 0 })
+}
+
 // TestUnfreezeFetchesSkippedContentBehindAGap freezes a node, and makes it skip ads on both sides of one that the publisher does not
 // serve. After the freeze, the node must fetch the content of all skipped ads, although it cannot follow the chain through the gap.
 func TestUnfreezeFetchesSkippedContentBehindAGap(t *testing.T) {

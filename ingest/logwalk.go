@@ -23,8 +23,8 @@ import (
 // logFromHead walks back from a signed head to the first ad that the log knows.
 func (s *session) logFromHead(ctx context.Context, head *schema.SignedHead, t syncRequest) error {
 	reader := s.i.reader
-	if len(t.notices) == 0 && s.anythingLeft() {
-		s.feed.noteOnDisk() // a thaw and a requeue request such a sync
+	if s.anythingLeft() {
+		s.feed.noteOnDisk() // a thaw and a requeue request a sync, which may have been merged with announces
 	}
 	known, err := reader.EndsWalk(s.publisher, head.Head)
 	if err != nil {
