@@ -154,6 +154,27 @@ func TestImportRulesCoverNewPackages(t *testing.T) {
 	}
 }
 
+// TestPlacementComparesOnlyNumbers checks that the planner, the drains and the frontend's coverage cannot learn about advertisements.
+func TestPlacementComparesOnlyNumbers(t *testing.T) {
+	allowed := map[string][]string{
+		module + "/internal/replicas/placement": {module + "/internal/content/segment", "github.com/libp2p/go-libp2p/core/peer"},
+		module + "/internal/content/segment":    nil,
+	}
+	for _, p := range listPackages(t, "..") {
+		libraries, isRestricted := allowed[p.ImportPath]
+		delete(allowed, p.ImportPath)
+		for _, imported := range p.Imports {
+			isStandard := !strings.Contains(imported, ".")
+			if isRestricted && !isStandard && !slices.Contains(libraries, imported) {
+				t.Errorf("%s imports %s; see doc/engineers/packages.md", p.ImportPath, imported)
+			}
+		}
+	}
+	for missing := range allowed {
+		t.Errorf("%s does not exist", missing)
+	}
+}
+
 func TestPackagesHaveDocComments(t *testing.T) {
 	for _, p := range slices.Concat(listPackages(t, ".."), listPackages(t, "../e2e")) {
 		switch {

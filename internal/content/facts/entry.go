@@ -28,7 +28,7 @@ const (
 	Described
 	// Killed says that Item is gone.
 	Killed
-	// Adopted says that Item exists, although the log may lack its Stored entry. The other fields are those of that entry.
+	// Adopted says that Item exists, although the log may not have its Stored entry. The other fields are those of that entry.
 	Adopted
 	// Reset voids all earlier walks, so the chain is read again. It also cancels all waivers, unless KeepsWaivers is set. The items stay.
 	Reset
@@ -97,8 +97,20 @@ type Entry struct {
 }
 
 // Compare is a total order of entries, in which an entry comes after all that its writer knew.
-func (e *Entry) Compare(f *Entry) int {
-	return cmp.Or(cmp.Compare(e.Time, f.Time), e.Name.Compare(f.Name))
+func (e *Entry) Compare(f *Entry) int { return e.Version().Compare(f.Version()) }
+
+// Version returns the entry's place in that order.
+func (e *Entry) Version() Version { return Version{Time: e.Time, Name: e.Name} }
+
+// Version is the place of an entry in the order of all entries. The zero value precedes them all.
+type Version struct {
+	Time segment.Time
+	Name segment.Name
+}
+
+// Compare orders versions by time, and then by name.
+func (v Version) Compare(w Version) int {
+	return cmp.Or(cmp.Compare(v.Time, w.Time), v.Name.Compare(w.Name))
 }
 
 // IsWaiver reports whether the entry waives its advertisement.
@@ -114,7 +126,7 @@ type Body struct {
 	Entries   cid.Cid // undefined unless the advertisement is an addition
 }
 
-// Origin identifies the advertisement that a value was taken from. Position counts only while the log lacks that advertisement.
+// Origin identifies the advertisement that a value was taken from. Position counts only while the log does not have that advertisement.
 type Origin struct {
 	Ad       AdID
 	Position Position

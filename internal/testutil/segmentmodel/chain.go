@@ -40,7 +40,7 @@ func (p Position) previous() Position { return Position{p.Seen, p.Below + 1} }
 
 // Chain is what an owner derives from its log. The product keeps it in tables, and updates them entry by entry.
 type Chain struct {
-	Ads       map[AdID]Ad       // the advertisements read by walks that began after the newest Reset
+	Ads       map[AdID]Ad       // the advertisements read by walks that started after the newest Reset
 	Positions map[AdID]Position // the lowest position of each of Ads
 	Items     map[Name]Entry    // stored or adopted, and not killed; Name and Time are always those of the Stored entry
 	Killed    map[Name]bool
@@ -125,7 +125,7 @@ func (c Chain) RemovedAfter(context int, p Position) bool {
 }
 
 // PositionOf returns the position of an item. Its advertisement can be unread, after an adoption, a reset or a conversion.
-// A removal then follows it only if that walk began later than the item's own, because it would otherwise have passed
+// A removal then follows it only if that walk started later than the item's own, because it would otherwise have passed
 // the item first.
 func (c Chain) PositionOf(item Entry) Position {
 	p, ok := c.Positions[item.Ad.ID]

@@ -65,8 +65,8 @@ const (
 	Stored              // the entries of Ad are an item with this entry's name, and its context has Metadata
 	Described           // the context of Ad has Metadata
 	Killed              // Item is gone
-	Adopted             // Item exists, although the log lacks its Stored entry
-	Reset               // all walks that began earlier are void, so the chain is read again
+	Adopted             // Item exists, although the log does not have its Stored entry
+	Reset               // all walks that started earlier are void, so the chain is read again
 	Converted           // old stores have been converted, and walks end at their floor
 	Inherited           // an old store had this ledger
 	Waived              // Ad is not to be stored, but an item that it already has stays; only Ad.ID is set

@@ -11,7 +11,7 @@ import (
 //  1. A migrated item contains an addition if the ledger of one of its records has applied the addition within that record's span,
 //     and the contexts are equal. The reader does not store such an addition again.
 //  2. A migrated item's position is that of the newest read advertisement that it is known to contain. Until there is one, only the
-//     removals of walks that began after the last write follow it.
+//     removals of walks that started after the last write follow it.
 //  3. Walks end at the floor, which is the part of the chain that all stores have completed. The reader reads everything above it
 //     again, from the head. It does not resume at the old cursors and pending advertisements, because the log would then lack the
 //     removals that the store has applied above them.
@@ -23,7 +23,7 @@ type Outcome int
 
 const (
 	Applied  Outcome = iota + 1
-	Skipped          // the store was frozen, and lacks the content of this addition
+	Skipped          // the store was frozen, and does not have the content of this addition
 	Rejected         // the store has given up on this addition, or the operator has skipped it
 )
 

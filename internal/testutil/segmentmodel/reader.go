@@ -80,7 +80,7 @@ func (c Chain) duplicates(members []*Machine, replicas int) (work []Entry) {
 	return work
 }
 
-// Adopt writes what a member's content shows, but the log lacks. It matters only after entries have been lost with all
+// Adopt writes what a member's content shows, but the log does not have. It matters only after entries have been lost with all
 // of their owners, but it is safe at any time. No item moves, or changes its name.
 func (m *Machine) Adopt(member *Machine) {
 	if !m.Owner || m.LogLeaving || broken == "adopt" {

@@ -1,0 +1,115 @@
+package placement
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/signpost-index/signpost/internal/content/segment"
+)
+
+// Verb is the kind of a step.
+type Verb uint8
+
+const (
+	// Own makes a member keep the publisher's log.
+	Own Verb = iota
+	// Disown makes a member withdraw the log, and delete it if Pool.Approve agrees.
+	Disown
+	// Copy makes a member copy a segment, or the rest of it, from Source.
+	Copy
+	// Abandon makes a member end an unfinished copy, because the items have been killed or lost since it started.
+	Abandon
+	// Drop makes a member withdraw a segment, and delete it if Pool.Approve agrees.
+	Drop
+)
+
+// Step is a request to a member. Each step is safe at any later time and in any order, so several assigners need not agree.
+type Step struct {
+	Verb      Verb
+	Member    peer.ID
+	Publisher peer.ID
+	Segment   segment.ID // not for Own and Disown
+	Source    peer.ID    // only for Copy
+	Bytes     uint64     // the estimated size of what Own or Copy moves
+}
+
+// Plan is what a pool should do next. A plan repeats the steps of earlier ones until the reports show their effect.
+type Plan struct {
+	Steps []Step
+	// Readers has the owner that is to read each publisher's chain. A publisher has none while no owner responds.
+	Readers map[peer.ID]peer.ID
+	// Cramped lists the publishers whose new content would not get all of its replicas, because too few members have room.
+	Cramped []peer.ID
+	// Unplaced is the size of the replicas of stored items that are missing, and for which no member has room.
+	Unplaced uint64
+}
+
+// Plan returns the next steps for some publishers. readers is the field Readers of the preceding plan, and may be nil. If room is scarce,
+// the earlier publishers get it.
+func (p *Pool) Plan(publishers []peer.ID, readers map[peer.ID]peer.ID) Plan {
+	pl := &planner{
+		Pool:    &Pool{Members: slices.Clone(p.Members), Replicas: p.Replicas},
+		quorum:  p.quorum(),
+		plan:    Plan{Readers: make(map[peer.ID]peer.ID, len(publishers))},
+		owned:   make(map[peer.ID]int),
+		read:    make(map[peer.ID]int),
+		sources: make(map[[2]peer.ID]bool),
+	}
+	for _, m := range p.Members {
+		for _, report := range m.Reports {
+			pl.owned[m.ID] += count(report.Role != segment.Holder)
+		}
+	}
+	for _, reader := range readers {
+		pl.read[reader]++
+	}
+	// Logs come first, because a publisher without owners loses its removals too.
+	owners := make([][]*Member, len(publishers))
+	for i, publisher := range publishers {
+		owners[i] = pl.planOwners(publisher)
+		pl.planReader(publisher, owners[i], readers[publisher])
+	}
+	for i, publisher := range publishers {
+		pl.planSegments(publisher, owners[i])
+	}
+	return pl.plan
+}
+
+// planner is the state of one call of Plan.
+type planner struct {
+	*Pool   // a copy, in which Member.Room excludes what the steps so far need
+	quorum  quorum
+	plan    Plan
+	owned   map[peer.ID]int     // the number of logs, by member
+	read    map[peer.ID]int     // the number of chains, by reader
+	sources map[[2]peer.ID]bool // the targets and sources of the copies so far
+}
+
+// add appends a step for a member, and takes the room that it needs.
+func (pl *planner) add(m *Member, step Step) {
+	step.Member = m.ID
+	pl.plan.Steps = append(pl.plan.Steps, step)
+	m.Room -= min(step.Bytes, m.Room)
+}
+
+// rank sorts members by some scores, of which the first is the most significant. Higher scores come first.
+func rank(members []*Member, scores ...func(*Member) int) []*Member {
+	slices.SortStableFunc(members, func(a, b *Member) int {
+		for _, score := range scores {
+			if order := cmp.Compare(score(b), score(a)); order != 0 {
+				return order
+			}
+		}
+		return cmp.Compare(b.Room, a.Room)
+	})
+	return members
+}
+
+func count(condition bool) int {
+	if condition {
+		return 1
+	}
+	return 0
+}
