@@ -134,7 +134,7 @@ func scriptChains(t *testing.T) map[string]*scriptedChain {
 	c.add("old", "old")
 	c.add("above", "above")
 
-	// The first sync has read all advertisements, but lacks the entries of one, and the second chunk of another.
+	// The first sync has read all advertisements, but does not have the entries of one, and the second chunk of another.
 	c = begin("backlog", stageBroken)
 	c.add("below", "below")
 	c.withholdEntries(c.add("pending", "pending"), stageReturned)
@@ -159,7 +159,7 @@ func scriptChains(t *testing.T) map[string]*scriptedChain {
 	c.update("updated")
 	c.remove("removed")
 
-	// Each replica gets an advertisement that the other lacks, and the publisher dies.
+	// Each replica gets an advertisement that the other does not have, and the publisher dies.
 	c = begin("crossed", stageLate)
 	c.dead = true
 	c.add("kept", "kept")

@@ -72,7 +72,7 @@ func (s *session) readIntoLog(ctx context.Context) (worked bool, err error) {
 	wasSkimming := s.w.skim != nil
 	s.w.endSkim()
 	if wasSkimming {
-		return true, nil // the head comes first, because the log lacks the skimmed removals of what is behind its gaps
+		return true, nil // the head comes first, because the log does not have the skimmed removals of what is behind its gaps
 	}
 	unread, err := s.readScans()
 	now := time.Now()

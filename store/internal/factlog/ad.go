@@ -235,7 +235,13 @@ func (t *Tx) IsSuperseded(a *Ad) bool {
 func (a *Ad) Refilling() bool { return a.row.Refill }
 
 // SetRefilling sets the result of Refilling. It concerns only this store, and a Reset clears it.
-func (a *Ad) SetRefilling(refill bool) { a.row.Refill = refill }
+func (a *Ad) SetRefilling(refill bool) { a.row.Refill, a.row.Replace = refill, false }
+
+// Replacing reports whether a refill is to store a new item, because no member has the newest one.
+func (a *Ad) Replacing() bool { return a.row.Replace }
+
+// Replace makes Refilling and Replacing true.
+func (a *Ad) Replace() { a.row.Refill, a.row.Replace = true, true }
 
 // Trouble returns the state of the retries of the work for which the advertisement is queued.
 func (a *Ad) Trouble() rows.Trouble { return a.row.Trouble }

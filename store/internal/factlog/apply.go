@@ -13,10 +13,6 @@ import (
 // append adds an entry at the end of a segment, and applies it.
 func (t *Tx) append(number uint32, w rows.LogEntry) {
 	s := t.changeSegment(number)
-	isOwn := s.Have == w.Name.N
-	if s.Applied == s.Length {
-		s.Applied = w.Name.N
-	}
 	s.Length, s.LastTime = w.Name.N, w.Time
 	t.clock = max(t.clock, w.Time)
 
@@ -29,8 +25,8 @@ func (t *Tx) append(number uint32, w rows.LogEntry) {
 			return
 		}
 		w.Target = rows.LogName{Segment: t.numberOf(w.Item.Segment), N: w.Item.N}
-	case facts.Stored:
-		if isOwn {
+	case facts.Stored, facts.Registered, facts.Extended:
+		if number == t.open {
 			break // nothing can have referred to it yet
 		}
 		if standIn := t.entry(name); standIn != nil {
@@ -41,10 +37,10 @@ func (t *Tx) append(number uint32, w rows.LogEntry) {
 	t.apply(t.putEntry(name, w))
 }
 
-// replaceStandIn adds the Stored entry of an item that other entries have already adopted or killed.
+// replaceStandIn adds an entry whose item or subject the store already knows.
 func (t *Tx) replaceStandIn(standIn *entry, w rows.LogEntry) {
 	w.Dead, w.Record = standIn.Dead, standIn.Record
-	if !w.Dead {
+	if standIn.IsItem() {
 		t.Ad(standIn.Ad) // the advertisement must know the item's old place before the row changes
 	}
 	t.apply(t.putEntry(standIn.local, w))
@@ -128,11 +124,22 @@ func (t *Tx) applyKilled(target rows.LogName) {
 	if item == nil || !item.IsItem() {
 		return
 	}
-	a := t.Ad(item.Ad)
+	t.removeItem(item)
+	item.deleted = item.deleted && !isAhead
+}
+
+// removeItem removes a live item from lookups and from the tables. Its row stays only if it is the description of its context.
+func (t *Tx) removeItem(item *entry) {
+	t.unlist(item)
 	t.dropPostings(item)
-	item.Dead = true
-	item.deleted = !isAhead && t.Context(item.Context).row.Description != target
-	a.entries = slices.DeleteFunc(a.entries, func(e *entry) bool { return e == item })
+	item.Dead, item.IsCopied = true, false
+	item.deleted = t.Context(item.Context).row.Description != item.local
+}
+
+// unlist removes an entry from the index of its advertisement.
+func (t *Tx) unlist(e *entry) {
+	a := t.Ad(e.Ad)
+	a.entries = slices.DeleteFunc(a.entries, func(listed *entry) bool { return listed == e })
 	t.refresh(a)
 }
 
@@ -144,7 +151,7 @@ func (t *Tx) dropPostings(item *entry) {
 	t.Fail(records.DropItem(t.Rows, t.publisher, item.Record))
 	item.Record = 0
 	s := t.changeSegment(item.local.Segment)
-	s.Items--
+	s.Local.Remove()
 	s.Multihashes -= item.Multihashes
 }
 
@@ -162,6 +169,7 @@ func (t *Tx) applyAdopted(e *entry) {
 		item = t.putEntry(e.Target, rows.LogEntry{Entry: stored, StandIn: true})
 	}
 	if item != nil && item.IsItem() {
+		item.IsCopied = false
 		t.list(item)
 	}
 }
@@ -208,7 +216,7 @@ func (t *Tx) loadUploads() {
 func (t *Tx) replayAfter(after segment.Time) {
 	for _, number := range t.segmentNumbers() {
 		if t.segment(number).LastTime > after {
-			t.changeSegment(number).Applied = 0
+			t.startReplay(number)
 		}
 	}
 }

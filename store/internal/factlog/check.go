@@ -16,7 +16,7 @@ import (
 // Prefixes lists the kinds of row that a Checker checks.
 var Prefixes = []byte{
 	rows.PrefixEntry, rows.PrefixHead, rows.PrefixSegment, rows.PrefixAd, rows.PrefixMembers, rows.PrefixMember, rows.PrefixDirty,
-	rows.PrefixQueue, rows.PrefixUpload, rows.PrefixSubject,
+	rows.PrefixQueue, rows.PrefixUpload, rows.PrefixSubject, rows.PrefixReserve,
 }
 
 // checkChanges makes the transaction fail if it would write rows that violate an invariant.
@@ -28,10 +28,15 @@ func (t *Tx) checkChanges() {
 		t.checkPlaces(a)
 	}
 	for _, s := range t.segments {
-		if s != nil && (s.Applied > s.Length || s.Items > uint64(s.Have)) {
+		if s != nil && !t.isVoid(s.ID) && !hasConsistentCounters(s) {
 			t.corrupt("the counters of segment %s contradict each other: %+v", s.ID, *s)
 		}
 	}
+}
+
+func hasConsistentCounters(s *rows.Segment) bool {
+	isPromised := s.Local.Last <= s.Have || s.IsDropping
+	return isPromised && s.Local.N <= s.Live.N && s.Live.N <= s.Live.Last && (s.Length == 0 || s.Followed == 0)
 }
 
 // checkEnds checks that the two ends of each class fit its count.
@@ -110,9 +115,11 @@ func (c *Checker) CheckRow(k, _ []byte) error {
 		t.require(a.row.Reset == t.Head.Reset && a.queued == queuePlace{key.Queue, key.Position}, "the advertisement is not queued here")
 	case rows.PrefixUpload:
 		t.require(t.loadAd(key.Ad).hadUpload, "the advertisement has no upload")
+	case rows.PrefixReserve:
+		t.checkReservation(key.Name)
 	case rows.PrefixSubject:
 		e := t.subject(k)
-		t.require(e != nil && e.Op == key.Op && slices.Equal(t.subjectKeyOf(e), k), "the entry has another subject")
+		t.require(e != nil && e.Op == key.Op && slices.Equal(t.subjectKeyOf(&e.Entry), k), "the entry has another subject")
 	}
 	return t.err
 }
@@ -148,26 +155,48 @@ func (t *Tx) checkSegment(number uint32) {
 	s := t.segment(number)
 	t.require(number <= t.Head.LastSegment, "the segment's number was never allocated")
 	t.require(t.Head.Purging || !t.isVoid(s.ID), "the segment is void")
-	var items, multihashes uint64
+	t.require(!t.Head.IsHolder || s.Length == 0, "a holder has a log")
+	var live, local rows.ItemCount
+	var multihashes uint64
 	first, end := rows.LogName{Segment: number}, rows.LogName{Segment: number + 1}
-	t.Fail(engine.Scan(t.reader, rows.EntryKey(t.log.number, first), rows.EntryKey(t.log.number, end), func(_, v []byte) error {
+	t.Fail(engine.Scan(t.reader, rows.EntryKey(t.log.number, first), rows.EntryKey(t.log.number, end), func(k, v []byte) error {
 		var e rows.LogEntry
-		if rows.DecodeLogEntry(&e, v) == nil && e.Record != 0 { // checkEntry reports a malformed row
-			items++
+		key, err := rows.ParseLogKey(k)
+		if err != nil || rows.DecodeLogEntry(&e, v) != nil || !e.IsItem() {
+			return nil // CheckRow reports a malformed row when it comes to it
+		}
+		live.Add(key.Name.N)
+		if e.Record != 0 {
+			local.Add(key.Name.N)
 			multihashes += e.Multihashes
 		}
 		return nil
 	}))
-	if items != s.Items || multihashes != s.Multihashes {
-		t.corrupt("the segment has %d items with %d multihashes, but counts %d with %d", items, multihashes, s.Items, s.Multihashes)
+	if local.N != s.Local.N || local.Last > s.Local.Last || multihashes != s.Multihashes {
+		t.corrupt("the store has the items %+v with %d multihashes, but counts %+v with %d", local, multihashes, s.Local, s.Multihashes)
 	}
+	if (live.N != s.Live.N || live.Last > s.Live.Last) && !t.isVoid(s.ID) {
+		t.corrupt("the segment has the live items %+v, but counts %+v", live, s.Live)
+	}
+}
+
+func (t *Tx) checkReservation(name rows.LogName) {
+	var w rows.Reservation
+	readInto(t, rows.ReservationKey(t.log.number, name), &w)
+	s := t.segment(name.Segment)
+	t.require(s.IsDropping || name.N > s.Have && name.N <= s.Incoming.Through, "no copy includes the reserved item")
+	found, err := records.HasItem(t.reader, w.Record)
+	t.Fail(err)
+	t.require(!found, "a record has the reserved ID")
 }
 
 func (t *Tx) checkEntry(name rows.LogName) {
 	e, s := t.indexedEntry(name), t.segment(name.Segment)
 	t.require(s != rows.Segment{}, "the entry's segment is unknown")
-	t.require(e.StandIn || name.N <= s.Length && e.Time <= s.LastTime, "the entry is beyond the end of its segment")
-	if e.IsItem() && name.N <= s.Have || e.Record != 0 {
+	t.require(e.StandIn || t.Head.IsShedding || name.N <= s.Length && e.Time <= s.LastTime, "the entry is beyond the end of its segment")
+	t.require(!e.IsCopied || e.Record != 0 || t.isVoid(s.ID), "the store does not have the copied item")
+	t.require(!t.Head.IsHolder || t.Head.IsShedding || e.IsCopied || isSubject(e.Op), "a holder does not need the entry")
+	if e.Record != 0 {
 		found, err := records.HasItem(t.reader, e.Record)
 		t.Fail(err)
 		t.require(found && e.IsItem(), "the store promises the item, but no record has it")
@@ -180,8 +209,8 @@ func (t *Tx) checkEntry(name rows.LogName) {
 		t.require(slices.Contains(t.loadAd(e.Ad).entries, e), "the entry is not in the index of its advertisement")
 	case e.Op == facts.Described, e.Op == facts.Stored && !e.StandIn:
 		t.require(t.Context(e.Context).row.Description == name, "the entry is obsolete")
-	case e.Op == facts.Registered, e.Op == facts.Extended:
-		t.require(t.subject(t.subjectKeyOf(e)) == e, "the entry is obsolete")
+	case isSubject(e.Op):
+		t.require(t.subject(t.subjectKeyOf(&e.Entry)) == e, "the entry is obsolete")
 	case e.Op == facts.Killed && !t.isVoid(e.Item.Segment):
 		item := t.entry(e.Target)
 		t.require(item == nil || !item.IsItem(), "the killed item is alive")

@@ -50,11 +50,25 @@ func (t *Tx) commit() error {
 		t.writeRow(key, c.stored, &c.row, c.row != rows.ContextIndex{})
 	}
 	for _, e := range t.entries.all {
+		t.countLive(e)
 		t.writeRow(rows.EntryKey(t.log.number, e.local), e.stored, &e.LogEntry, !e.deleted)
 	}
 	t.checkChanges()
 	t.writeSummary()
 	return t.err
+}
+
+// countLive updates the number of live items in an entry's segment.
+func (t *Tx) countLive(e *entry) {
+	isLive := e.IsItem() && !e.deleted
+	if isLive == e.counted || t.isVoid(e.Name.Segment) {
+		return
+	}
+	if live := &t.changeSegment(e.local.Segment).Live; isLive {
+		live.Add(e.local.N)
+	} else {
+		live.Remove()
+	}
 }
 
 func (t *Tx) markDirty(c *Context) {
@@ -69,7 +83,9 @@ func (t *Tx) markDirty(c *Context) {
 
 func (t *Tx) writeAd(a *Ad) {
 	w := &a.row
-	w.Refill = w.Refill && a.isWanted()
+	if !a.isWanted() {
+		a.SetRefilling(false)
+	}
 	if w.Queue != rows.Unstored {
 		t.discardUpload(w)
 	}
@@ -113,14 +129,14 @@ func (t *Tx) writeSummary() {
 	if t.Head != l.head {
 		t.Fail(t.Rows.Set(rows.LogKey(rows.PrefixHead, l.number), t.store.encoder.Encode(&t.Head)))
 	}
-	isBehind := t.Head.Purging
+	needsUpkeep := t.Head.Purging || t.Head.IsShedding
 	for number, s := range t.segments {
 		if s == nil {
 			t.Fail(t.Rows.Delete(rows.SegmentKey(l.number, number)))
 			continue
 		}
 		t.Fail(t.Rows.Set(rows.SegmentKey(l.number, number), t.store.encoder.Encode(s)))
-		isBehind = isBehind || s.Applied < s.Length
+		needsUpkeep = needsUpkeep || s.IsReplaying || s.IsDropping
 	}
 	if t.Head == (rows.LogHead{}) {
 		return // the publisher still has no log
@@ -128,11 +144,11 @@ func (t *Tx) writeSummary() {
 	if !slices.Contains(t.Rows.Peers, t.publisher) {
 		t.Rows.Peers = append(t.Rows.Peers, t.publisher)
 	}
-	t.Rows.After(func() { t.publish(isBehind) })
+	t.Rows.After(func() { t.publish(needsUpkeep) })
 }
 
-// publish updates the in-memory state. isBehind is true if the transaction has left work for the upkeep.
-func (t *Tx) publish(isBehind bool) {
+// publish updates the in-memory state. needsUpkeep is true if the transaction has left work for the upkeep.
+func (t *Tx) publish(needsUpkeep bool) {
 	l, c := t.log, t.store
 	l.head, l.clock, l.open = t.Head, t.clock, t.open
 	for number, s := range t.segments {
@@ -145,7 +161,7 @@ func (t *Tx) publish(isBehind bool) {
 	}
 	c.logs[t.publisher] = l
 	switch {
-	case isBehind:
+	case needsUpkeep:
 		c.behind[t.publisher] = true
 		c.Upkeep.Soon()
 	case c.behind[t.publisher] && !l.needsUpkeep():

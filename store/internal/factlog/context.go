@@ -4,7 +4,6 @@ import (
 	"github.com/signpost-index/signpost/internal/content/facts"
 	"github.com/signpost-index/signpost/internal/content/segment"
 	"github.com/signpost-index/signpost/store/internal/engine"
-	"github.com/signpost-index/signpost/store/internal/records"
 	"github.com/signpost-index/signpost/store/internal/rows"
 )
 
@@ -31,7 +30,7 @@ func (t *Tx) Context(key facts.ContextKey) *Context {
 // LoadedContexts returns the contexts that the transaction has touched so far. Only these can have become dirty during it.
 func (t *Tx) LoadedContexts() []*Context { return t.contexts.all }
 
-// DirtyContexts returns up to limit contexts that needed work when the transaction began.
+// DirtyContexts returns up to limit contexts that needed work when the transaction started.
 func (t *Tx) DirtyContexts(limit int) (contexts []*Context) {
 	limit = int(min(uint64(limit), t.Head.Dirty))
 	if limit == 0 {
@@ -107,65 +106,6 @@ func (c *Context) HasRemovedItem() bool {
 	return c.Items() > 0 && c.IsRemoved(c.row.Classes[rows.Items].First.Position)
 }
 
-// Description returns the context's newest Stored or Described entry, or nil if it has none or that entry has been deleted.
-func (c *Context) Description() *facts.Entry {
-	if c.row.Description.IsZero() {
-		return nil
-	}
-	return &c.t.indexedEntry(c.row.Description).Entry
-}
-
-// Outdated returns the advertisement whose metadata the context's items should have, if they may have another. Otherwise it returns the
-// zero value.
-func (c *Context) Outdated() facts.AdID {
-	if c.Items() == 0 {
-		return facts.AdID{}
-	}
-	newest := c.Newest()
-	if description := c.Description(); description != nil && description.Source == newest && c.reachesAllItems(description) {
-		return facts.AdID{}
-	}
-	return newest
-}
-
-// reachesAllItems reports whether a description has given its metadata to every member that has an item of the context. A Stored entry
-// leaves out the metadata if its writer knows of no other item, but another reader may have stored one concurrently.
-func (c *Context) reachesAllItems(description *facts.Entry) bool {
-	items := c.row.Classes[rows.Items]
-	return description.Body != nil || items.Count == 1 && items.First.Name == c.row.Description
-}
-
-// describe applies a Stored or Described entry to the metadata of its context.
-func (t *Tx) describe(e *entry) {
-	c := t.Context(e.Context)
-	if c.row.Description == e.local {
-		return
-	}
-	if c.row.Description.IsZero() {
-		if e.Time < c.row.DeletedAt {
-			retire(e)
-			return
-		}
-	} else {
-		current := t.indexedEntry(c.row.Description)
-		if current.Compare(&e.Entry) > 0 {
-			retire(e)
-			return
-		}
-		retire(current)
-	}
-	c.row.Description, c.row.DeletedAt = e.local, 0
-	if e.Body != nil && e.Record == 0 { // the writer of an item has already given its record the metadata
-		t.Fail(records.Describe(t.Rows, t.publisher, e.Body))
-	}
-}
-
-// retire drops what a Stored or Described entry needs only as the description of its context.
-func retire(e *entry) {
-	e.Body = nil
-	e.deleted = !e.IsItem()
-}
-
 // misfiled returns an addition or update that is in the wrong class, because the newest removal has changed or its walk is void.
 func (c *Context) misfiled() (m rows.Member, found bool) {
 	if current := c.row.Classes[rows.Current]; current.Count > 0 && (c.isVoid(current.First) || c.IsRemoved(current.First.Position)) {
@@ -192,11 +132,7 @@ func (c *Context) settle(limit int) (moved int) {
 		}
 		t.refresh(t.Ad(t.indexedEntry(m.Name).Ad))
 	}
-	if c.Items() == 0 && !c.row.Description.IsZero() {
-		description := t.indexedEntry(c.row.Description)
-		retire(description)
-		c.row.Description, c.row.DeletedAt = rows.LogName{}, description.Time
-	}
+	c.dropUnusedDescription()
 	return moved
 }
 

@@ -4,6 +4,7 @@
 // # Guarantees
 //
 //  1. The tables depend only on the set of entries, and not on their order or on who wrote them. They equal the fold of the model.
+//     The only additions are the items and subjects that the store has copied before their entries have arrived.
 //  2. An entry, its effect on the tables and its effect on lookups are in one transaction.
 //  3. A transaction takes time in proportion to the entries that it adds. Work that follows from them without such a bound is done in
 //     steps, and survives a crash.
@@ -22,8 +23,18 @@
 //	dirty       the contexts that need work                                             context.go
 //	uploads     the advertisements whose postings are incomplete                        commit.go
 //
+// The rows of a copy are separate from these: each item has a reservation while its postings arrive (incoming.go).
+//
 // The state of an advertisement is the fold of its few entries. Its place in its context and in a queue is a function of that state. A
 // transaction loads what it touches, computes those places again, and writes the differences when it ends (commit.go).
+//
+// # In a pool
+//
+//	follow.go    entries from and for other members
+//	report.go    what the store promises
+//	holder.go    a store that has items, but no log
+//	outgoing.go  the source's side of a copy; incoming.go has the target's
+//	drop.go      withdrawing and deleting segments or the log
 //
 // # Staying small
 //

@@ -15,6 +15,7 @@ type entry struct {
 	local   rows.LogName
 	stored  []byte // the row's value on disk, or nil
 	deleted bool
+	counted bool // rows.Segment.Live includes it
 }
 
 // entry returns the row with the given name, or nil if there is none.
@@ -53,6 +54,7 @@ func (t *Tx) decodeEntry(name rows.LogName, value []byte) *entry {
 	if !e.Target.IsZero() {
 		e.Item = t.nameOf(e.Target)
 	}
+	e.counted = e.IsItem()
 	t.entries.add(name, e)
 	return e
 }

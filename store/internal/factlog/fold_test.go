@@ -58,8 +58,7 @@ func runSequence(t *testing.T, rng *rand.Rand) {
 		if len(batch) == 0 {
 			continue
 		}
-		_, err := o.logs.Follow(publisher, translate(batch))
-		storetest.Must(t, err)
+		o.follow(t, translate(batch))
 		o.entries = append(o.entries, batch...)
 		o.check(t, h)
 		if o.forgotten == 0 && len(o.entries) > forgetAfter {
@@ -83,8 +82,7 @@ func runSequence(t *testing.T, rng *rand.Rand) {
 		if len(entries) == 0 {
 			break
 		}
-		_, err = second.logs.Follow(publisher, entries)
-		storetest.Must(t, err)
+		second.follow(t, entries)
 	}
 	second.check(t, h)
 }
@@ -112,6 +110,12 @@ func openOwner(t *testing.T, fs *vfs.MemFS, stepAds int) *owner {
 	return &owner{fs: fs, s: s, logs: logs}
 }
 
+func (o *owner) follow(t *testing.T, entries []facts.Entry) {
+	t.Helper()
+	_, err := o.logs.Update("follow", publisher, func(tx *factlog.Tx) error { return tx.Follow(nil, entries) })
+	storetest.Must(t, err)
+}
+
 // forget voids all segments, as an expiry does, and checks that nothing is left but the head.
 func (o *owner) forget(t *testing.T, h *history) {
 	for _, e := range o.entries {
@@ -123,8 +127,7 @@ func (o *owner) forget(t *testing.T, h *history) {
 	})
 	storetest.Must(t, err)
 	o.check(t, h)
-	_, err = o.logs.Follow(publisher, translate(o.entries))
-	storetest.Must(t, err)
+	o.follow(t, translate(o.entries))
 	for _, prefix := range factlog.Prefixes {
 		if n := storetest.CountRows(t, o.s, prefix); n > 0 && prefix != rows.PrefixHead {
 			t.Errorf("%d rows with the prefix %c are left", n, prefix)

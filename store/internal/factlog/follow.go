@@ -62,27 +62,37 @@ func (t *Tx) tail(number uint32, have segment.Lengths, limit int) (tail []facts.
 	return tail
 }
 
-// Follow adds entries that another owner's EntriesBeyond has returned for this store's Lengths. It ignores those that the log already has,
-// and those of void segments. The store does not get the postings of their items.
-func (c *Store) Follow(publisher peer.ID, entries []facts.Entry) (engine.Seq, error) {
-	return c.Update("follow the log of", publisher, func(t *Tx) error {
-		if t.Head.Purging {
-			return ErrBusy
+// Follow takes the entries that an owner's EntriesBeyond has returned for the names in have, which is a result of this store's Lengths. An
+// owner adds them to its log, and a holder only applies them. Both ignore those that they already have, and those of void segments. The
+// store does not get the postings of their items.
+//
+// It fails with engine.ErrConflict if the store no longer has all of those names, because it has since copied items or become an owner.
+func (t *Tx) Follow(have segment.Lengths, entries []facts.Entry) error {
+	if t.Head.Purging {
+		return ErrBusy
+	}
+	for id, n := range have {
+		if !t.isVoid(id) && applied(t.segment(t.knownNumber(id))) < n {
+			return fmt.Errorf("the store needs earlier entries of segment %s: %w", id, engine.ErrConflict)
 		}
-		for i := range entries {
-			e := entries[i]
-			if err := checkEntry(&e); err != nil {
-				return fmt.Errorf("entry %s: %w", e.Name, err)
-			}
-			if t.isVoid(e.Name.Segment) {
-				continue
-			}
-			if number := t.numberOf(e.Name.Segment); e.Name.N > t.segment(number).Length {
-				t.append(number, rows.LogEntry{Entry: e})
-			}
+	}
+	for i := range entries {
+		e := entries[i]
+		if err := checkEntry(&e); err != nil {
+			return fmt.Errorf("entry %s: %w", e.Name, err)
 		}
-		return nil
-	})
+		if t.isVoid(e.Name.Segment) {
+			continue
+		}
+		switch number := t.numberOf(e.Name.Segment); {
+		case e.Name.N <= applied(t.segment(number)):
+		case t.Head.IsHolder:
+			t.hold(number, &e)
+		default:
+			t.append(number, rows.LogEntry{Entry: e})
+		}
+	}
+	return nil
 }
 
 // checkEntry returns rows.ErrInvalid unless an entry has the fields that its op requires, and they fit in a row.

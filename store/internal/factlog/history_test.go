@@ -77,7 +77,7 @@ func lengthsOf(entries []model.Entry) model.Lengths {
 	return lengths
 }
 
-// beyond returns the entries of one log that another lacks, in the order in which they travel.
+// beyond returns the entries of one log that another does not have, in the order in which they travel.
 func beyond(from, have []model.Entry) (missing []model.Entry) {
 	lengths := lengthsOf(have)
 	for _, e := range from {

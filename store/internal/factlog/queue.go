@@ -63,7 +63,7 @@ type Page struct {
 	Limit       int
 }
 
-// Queue returns a page of the advertisements that were in a queue at the last call of Flush, or else when the transaction began. Some
+// Queue returns a page of the advertisements that were in a queue at the last call of Flush, or else when the transaction started. Some
 // may no longer belong there, because of later changes or because their context is dirty, so the caller must check QueueOf.
 func (t *Tx) Queue(queue rows.Queue, page Page) (ads []*Ad) {
 	if t.Head.Queued[queue] == 0 {

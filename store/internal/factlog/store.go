@@ -16,13 +16,16 @@ import (
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// ErrBusy means that a log cannot accept entries yet, because it is deleting the segments that Forget has voided.
+// ErrBusy means that a log cannot accept a change until the upkeep has finished deleting a part of it.
 var ErrBusy = errors.New("the publisher's log is being deleted")
+
+// ErrNotOwner means that a store may not write entries, because it is a holder or has withdrawn its promise to keep the log.
+var ErrNotOwner = errors.New("the store does not own the publisher's log")
 
 // Store has the logs of all publishers. It is safe for concurrent use.
 type Store struct {
 	s *state.State
-	// Upkeep must be passed to the engine, which runs it in the background. It finishes what Forget and a late Reset have begun.
+	// Upkeep must be passed to the engine, which runs it in the background. It finishes the work that is done in steps.
 	Upkeep *engine.Task
 	// Now reads the wall clock. A benchmark may replace it before the first transaction.
 	Now func() time.Time
@@ -55,12 +58,21 @@ func (l *log) setSegment(number uint32, s rows.Segment) {
 }
 
 func (l *log) needsUpkeep() bool {
+	return l.head.Purging || l.head.IsShedding || l.hasSegment(func(s rows.Segment) bool { return s.IsReplaying || s.IsDropping })
+}
+
+// isBehind reports whether the tables do not reflect all entries.
+func (l *log) isBehind() bool {
+	return l.head.Purging || l.hasSegment(func(s rows.Segment) bool { return s.IsReplaying })
+}
+
+func (l *log) hasSegment(match func(rows.Segment) bool) bool {
 	for _, s := range l.segments {
-		if s.Applied < s.Length {
+		if match(s) {
 			return true
 		}
 	}
-	return l.head.Purging
+	return false
 }
 
 // New returns the logs of a store that is not open yet.
@@ -111,7 +123,7 @@ func loadLog(r engine.Reader, number uint32) (*log, error) {
 		return nil, fmt.Errorf("the log of peer number %d has no head: %w", number, rows.ErrCorrupt)
 	}
 	l := newLog(number)
-	l.head, l.clock = head, head.Forgotten
+	l.head, l.clock = head, max(head.Forgotten, head.Clock)
 	return l, engine.ScanPrefix(r, rows.LogKey(rows.PrefixSegment, number), func(k, v []byte) error {
 		key, keyErr := rows.ParseLogKey(k)
 		s, err := rows.Decode[rows.Segment](v)
@@ -180,16 +192,31 @@ func (c *Store) Segments(publisher peer.ID) (segments []rows.Segment) {
 	return segments
 }
 
-// Lengths returns the names that a publisher's log has.
-func (c *Store) Lengths(publisher peer.ID) segment.Lengths {
+// Segment returns one segment of a publisher's log, or the zero value if that is unknown or void.
+func (c *Store) Segment(publisher peer.ID, id segment.ID) (s rows.Segment) {
+	c.s.ReadView(func() {
+		if l := c.logs[publisher]; l != nil && id.Born > l.head.Forgotten {
+			s = l.segments[l.numbers[id]]
+		}
+	})
+	return s
+}
+
+// Lengths returns the names that an owner's log has, or that a holder has applied.
+func (c *Store) Lengths(publisher peer.ID) segment.Lengths { return lengthsOf(c.Segments(publisher)) }
+
+func lengthsOf(segments []rows.Segment) segment.Lengths {
 	lengths := make(segment.Lengths)
-	for _, s := range c.Segments(publisher) {
-		if s.Length > 0 {
-			lengths[s.ID] = s.Length
+	for _, s := range segments {
+		if n := applied(s); n > 0 {
+			lengths[s.ID] = n
 		}
 	}
 	return lengths
 }
+
+// applied returns the number of the last entry of a segment that the store has received.
+func applied(s rows.Segment) uint32 { return max(s.Length, s.Followed) }
 
 // Update runs fn as a transaction on a publisher's log. If it returns an error, nothing has changed. operation names it in that error.
 func (c *Store) Update(operation string, publisher peer.ID, fn func(*Tx) error) (engine.Seq, error) {
@@ -197,6 +224,14 @@ func (c *Store) Update(operation string, publisher peer.ID, fn func(*Tx) error) 
 		return 0, err
 	}
 	return c.s.ChangeSeq(operation, publisher, func(st *state.Tx) error { return c.UpdateIn(st, publisher, fn) })
+}
+
+// updateNow is like Update, but the transaction is durable when it returns nil.
+func (c *Store) updateNow(operation string, publisher peer.ID, fn func(*Tx) error) error {
+	if err := rows.CheckPeer("publisher", publisher); err != nil {
+		return err
+	}
+	return c.s.ChangeNow(operation+" "+publisher.String(), func(st *state.Tx) error { return c.UpdateIn(st, publisher, fn) })
 }
 
 // UpdateIn is like Update, as part of a larger transaction. That transaction may call it only once for each publisher.
@@ -238,6 +273,15 @@ func (c *Store) View(operation string, publisher peer.ID, fn func(*Tx) error) er
 // ViewDurable is like View, for the state that would survive a power loss. It does not call fn if that state has no log, or one that is
 // being deleted.
 func (c *Store) ViewDurable(publisher peer.ID, fn func(*Tx)) error {
+	return c.viewDurable(publisher, func(t *Tx) {
+		if !t.Head.Purging {
+			fn(t)
+		}
+	})
+}
+
+// viewDurable is like ViewDurable, but also calls fn for a log that is being deleted.
+func (c *Store) viewDurable(publisher peer.ID, fn func(*Tx)) error {
 	if err := c.s.Enter(); err != nil {
 		return err
 	}
@@ -251,7 +295,7 @@ func (c *Store) ViewDurable(publisher peer.ID, fn func(*Tx)) error {
 			return err
 		}
 		l, err := loadLog(r, uint32(number))
-		if err != nil || l.head.Purging {
+		if err != nil {
 			return err
 		}
 		t := c.newTx(r, publisher, l)

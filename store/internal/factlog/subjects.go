@@ -15,6 +15,8 @@ import (
 // A subject is what a Registered or Extended entry is about: a provider, or the extended providers of one of its contexts. A log keeps
 // only the newest entry of each subject. That entry is copied to the provider registry, which lookups read and all publishers share.
 
+func isSubject(op facts.Op) bool { return op == facts.Registered || op == facts.Extended }
+
 // Registration returns what the log says about a provider, or nil.
 func (t *Tx) Registration(provider peer.ID) *facts.Provider {
 	if e := t.subject(t.subjectKey(facts.Registered, provider, nil)); e != nil {
@@ -35,7 +37,7 @@ func (t *Tx) subjectKey(op facts.Op, provider peer.ID, contextID []byte) []byte 
 	return rows.SubjectKey(t.log.number, op, t.store.s.KeySecret.ContextKey(provider, contextID))
 }
 
-func (t *Tx) subjectKeyOf(e *entry) []byte {
+func (t *Tx) subjectKeyOf(e *facts.Entry) []byte {
 	if e.Op == facts.Registered {
 		return t.subjectKey(e.Op, e.Provider.ID, nil)
 	}
@@ -51,8 +53,9 @@ func (t *Tx) subject(key []byte) *entry {
 }
 
 func (t *Tx) applySubject(e *entry) {
-	key := t.subjectKeyOf(e)
+	key := t.subjectKeyOf(&e.Entry)
 	if current := t.subject(key); current != nil {
+		t.noteRivals(current, e)
 		if order := current.Compare(&e.Entry); order >= 0 {
 			e.deleted = order > 0
 			return
@@ -61,6 +64,29 @@ func (t *Tx) applySubject(e *entry) {
 	}
 	t.Fail(t.Rows.Set(key, rows.Encode(&e.local)))
 	t.project(t.publisher, &e.Entry)
+}
+
+// Displaced returns the Registered and Extended entries that have lost to an entry of another segment during the transaction. The writer
+// of that one may not have known them.
+func (t *Tx) Displaced() []*facts.Entry { return t.displaced }
+
+func (t *Tx) noteRivals(a, b *entry) {
+	if a.local.Segment == b.local.Segment || a.StandIn || b.StandIn {
+		return
+	}
+	if a.Compare(&b.Entry) > 0 {
+		a = b
+	}
+	t.displaced = append(t.displaced, &a.Entry)
+}
+
+// offerSubject stores a Registered or Extended entry as a stand-in, unless the store already has the same or a newer one.
+func (t *Tx) offerSubject(e *facts.Entry) {
+	if current := t.subject(t.subjectKeyOf(e)); t.isVoid(e.Name.Segment) || current != nil && current.Compare(e) >= 0 {
+		return
+	}
+	name := rows.LogName{Segment: t.numberOf(e.Name.Segment), N: e.Name.N}
+	t.applySubject(t.putEntry(name, rows.LogEntry{Entry: *e, StandIn: true}))
 }
 
 // project copies a Registered or Extended entry of a publisher's log to the registry. Between publishers, the last one to do so wins.
@@ -74,7 +100,7 @@ func (t *Tx) project(publisher peer.ID, e *facts.Entry) {
 
 // forgetSubject deletes the subject of a void entry. If the registry shows that entry, it gets the newest of another log instead.
 func (t *Tx) forgetSubject(e *entry) {
-	key := t.subjectKeyOf(e)
+	key := t.subjectKeyOf(&e.Entry)
 	if t.subject(key) != e {
 		return
 	}

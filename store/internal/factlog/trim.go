@@ -76,12 +76,12 @@ func (r *trimmer) needsCID(a *Ad) bool {
 	case !a.row.Superseded:
 		return true
 	}
-	// The removal can turn out to be older than the advertisement, if its walk began at a stale head inside an earlier walk's gap.
+	// The removal can turn out to be older than the advertisement, if its walk started at a stale head inside an earlier walk's gap.
 	removal := r.t.Context(a.Context).Removal()
 	return removal.Seen != a.Position.Seen && r.hasGapBefore(removal)
 }
 
-// hasGapBefore reports whether a walk that began before that of a position has stopped.
+// hasGapBefore reports whether a walk that started before that of a position has stopped.
 func (r *trimmer) hasGapBefore(p facts.Position) bool {
 	if r.t.Head.Queued[rows.Unread] == 0 {
 		return false

@@ -23,6 +23,7 @@ const (
 	defaultSegmentBytes = 1 << 30
 	// These are the estimated sizes on disk, from which the size of a segment is computed.
 	entryBytes   = 64
+	itemBytes    = 128 // its record, and its rows at a holder
 	postingBytes = 9
 
 	// defaultStepAds limits the work that one transaction does beyond its own entries. Such a transaction takes some tens of milliseconds.
@@ -45,6 +46,7 @@ type Tx struct {
 	backdated time.Time // replaces the wall clock, unless it is zero
 	moved     int       // the advertisements that Context.settle has moved
 	readOnly  bool      // the contexts stay as they are on disk
+	displaced []*facts.Entry
 	err       error
 
 	segments map[uint32]*rows.Segment // those that the transaction has changed; nil if it has deleted one
@@ -73,6 +75,9 @@ func (c *Store) newTx(r engine.Reader, publisher peer.ID, l *log) *Tx {
 
 // Publisher returns the publisher whose log the transaction concerns.
 func (t *Tx) Publisher() peer.ID { return t.publisher }
+
+// exists reports whether the store had a log of the publisher when the transaction started, even if only as a holder.
+func (t *Tx) exists() bool { return t.log.head != rows.LogHead{} }
 
 // Fail makes the transaction fail with err, unless that is nil or the transaction has already failed.
 func (t *Tx) Fail(err error) { t.err = cmp.Or(t.err, err) }
@@ -103,6 +108,15 @@ func (t *Tx) Tick() segment.Time {
 // Backdate makes the transaction write its entries as if the wall clock showed the given time.
 func (t *Tx) Backdate(wall time.Time) { t.backdated = wall }
 
+// MayWrite reports whether the store is an owner that promises to keep the log.
+func (t *Tx) MayWrite() bool { return !t.Head.IsHolder && !t.Head.IsLeaving }
+
+// Observe makes the entries that the store writes from now on later than another member's clock.
+func (t *Tx) Observe(clock segment.Time) {
+	t.clock = max(t.clock, clock)
+	t.Head.Clock = t.clock
+}
+
 // Write appends an entry to the open segment and applies it. It sets the entry's name and time.
 func (t *Tx) Write(e facts.Entry) { t.WriteItem(e, 0) }
 
@@ -113,6 +127,10 @@ func (t *Tx) WriteItem(e facts.Entry, record uint64) {
 		t.Fail(ErrBusy)
 		return
 	}
+	if !t.MayWrite() {
+		t.Fail(ErrNotOwner)
+		return
+	}
 	t.clock = max(t.clock, e.Position.Seen)
 	if t.open == 0 || t.isFull(t.segment(t.open)) {
 		t.open = t.numberOf(segment.ID{Born: t.Tick(), Nonce: rand.Uint64()})
@@ -121,7 +139,7 @@ func (t *Tx) WriteItem(e facts.Entry, record uint64) {
 	e.Name, e.Time = segment.Name{Segment: s.ID, N: s.Length + 1}, t.Tick()
 	s.Have = e.Name.N
 	if record != 0 {
-		s.Items++
+		s.Local.Add(e.Name.N)
 		s.Multihashes += e.Multihashes
 	}
 	t.append(t.open, rows.LogEntry{Entry: e, Record: record})
@@ -164,8 +182,8 @@ func (t *Tx) setSegment(number uint32, s *rows.Segment) {
 	t.segments[number] = s
 }
 
-// numberOf returns the store's number for a segment, which it allocates if the segment is new.
-func (t *Tx) numberOf(id segment.ID) uint32 {
+// knownNumber returns the store's number for a segment, or 0 if it has none.
+func (t *Tx) knownNumber(id segment.ID) uint32 {
 	if number, known := t.log.numbers[id]; known {
 		return number
 	}
@@ -173,6 +191,14 @@ func (t *Tx) numberOf(id segment.ID) uint32 {
 		if s != nil && s.ID == id {
 			return number
 		}
+	}
+	return 0
+}
+
+// numberOf returns the store's number for a segment, which it allocates if the segment is new.
+func (t *Tx) numberOf(id segment.ID) uint32 {
+	if number := t.knownNumber(id); number != 0 {
+		return number
 	}
 	t.Head.LastSegment++
 	t.changeSegment(t.Head.LastSegment).ID = id
@@ -184,6 +210,16 @@ func (t *Tx) segmentNumbers() []uint32 {
 	numbers := slices.AppendSeq(slices.Collect(maps.Keys(t.log.segments)), maps.Keys(t.segments))
 	slices.Sort(numbers)
 	return slices.DeleteFunc(slices.Compact(numbers), func(number uint32) bool { return t.segment(number) == rows.Segment{} })
+}
+
+// liveSegments returns the segments that are not void.
+func (t *Tx) liveSegments() (segments []rows.Segment) {
+	for _, number := range t.segmentNumbers() {
+		if s := t.segment(number); !t.isVoid(s.ID) {
+			segments = append(segments, s)
+		}
+	}
+	return segments
 }
 
 // nameOf returns the name by which all members know an entry.

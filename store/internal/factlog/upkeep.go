@@ -24,12 +24,16 @@ func (t *Tx) Forget(until segment.Time) {
 	if until <= t.Head.Forgotten {
 		return
 	}
+	t.Head.IsHolder = t.Head.IsHolder || !t.exists()
 	t.Head.Forgotten, t.clock = until, max(t.clock, until)
 	if !slices.ContainsFunc(t.segmentNumbers(), func(number uint32) bool { return t.isVoid(t.segment(number).ID) }) {
 		return
 	}
 	t.Seal()
-	t.Head = rows.LogHead{Forgotten: until, Purging: true, LastSegment: t.Head.LastSegment}
+	t.Head = rows.LogHead{
+		Forgotten: until, Purging: true, LastSegment: t.Head.LastSegment, Clock: t.clock,
+		IsHolder: t.Head.IsHolder, IsShedding: t.Head.IsHolder, IsLeaving: t.Head.IsLeaving,
+	}
 	for _, prefix := range []byte{rows.PrefixQueue, rows.PrefixDirty, rows.PrefixMembers, rows.PrefixMember, rows.PrefixUpload} {
 		t.Fail(t.Rows.DeletePrefix(rows.LogKey(prefix, t.log.number)))
 	}
@@ -39,39 +43,67 @@ func (t *Tx) Forget(until segment.Time) {
 }
 
 // IsBehind reports whether the tables do not reflect all entries yet. The reader must then call CatchUp instead of acting on them.
-func (t *Tx) IsBehind() bool { return t.store.behind[t.publisher] }
+func (t *Tx) IsBehind() bool { return t.NeedsUpkeep() && t.log.isBehind() }
 
-// CatchUp does one step of the work that IsBehind reports. It must be the only change in its transaction.
+// NeedsUpkeep reports whether CatchUp has anything to do.
+func (t *Tx) NeedsUpkeep() bool { return t.store.behind[t.publisher] }
+
+// CatchUp does one step of the upkeep. It must be the only change in its transaction.
 func (t *Tx) CatchUp() {
 	if t.Head.Purging {
 		t.purge()
-		return
+	} else if number := t.findSegment(func(s rows.Segment) bool { return s.IsReplaying }); number != 0 {
+		t.replay(number)
+	} else if number := t.findSegment(func(s rows.Segment) bool { return s.IsDropping }); number != 0 {
+		t.continueDrop(number)
+	} else if t.Head.IsShedding {
+		t.shed()
 	}
+}
+
+// findSegment returns the lowest number of a segment that matches, or 0 if there is none.
+func (t *Tx) findSegment(match func(rows.Segment) bool) uint32 {
 	for _, number := range t.segmentNumbers() {
-		if s := t.segment(number); s.Applied < s.Length {
-			t.replay(number)
-			return
+		if match(t.segment(number)) {
+			return number
 		}
 	}
+	return 0
+}
+
+func (t *Tx) startReplay(number uint32) {
+	s := t.changeSegment(number)
+	s.IsReplaying, s.Replayed = true, 0
 }
 
 // replay applies the next entries of a segment again.
 func (t *Tx) replay(number uint32) {
 	s := t.changeSegment(number)
-	entries := t.entriesAfter(rows.LogName{Segment: number, N: s.Applied}, number+1, t.StepSize())
-	s.Applied = s.Length
+	entries := t.entriesAfter(rows.LogName{Segment: number, N: s.Replayed}, number+1, t.StepSize())
+	s.IsReplaying, s.Replayed = false, 0
 	if len(entries) == t.StepSize() {
-		s.Applied = min(entries[len(entries)-1].local.N, s.Length)
+		s.IsReplaying, s.Replayed = true, entries[len(entries)-1].local.N
 	}
 	for _, e := range entries {
-		if !e.StandIn && !e.deleted {
+		switch {
+		case e.deleted:
+		case !e.StandIn && !t.Head.IsHolder:
 			t.apply(e)
+		case e.Record != 0:
+			t.list(e)
 		}
 	}
 }
 
 // purge visits the next entries of the log. It deletes the void ones, and the index rows of all.
 func (t *Tx) purge() {
+	if number := t.findSegment(func(s rows.Segment) bool { return t.isVoid(s.ID) && mayHaveReservations(s) }); number != 0 {
+		if t.discardReservations(number) {
+			s := t.changeSegment(number)
+			s.Incoming, s.IsDropping = rows.Incoming{}, false
+		}
+		return
+	}
 	entries := t.entriesAfter(t.Head.Purged, math.MaxUint32, t.StepSize())
 	for _, e := range entries {
 		t.dropAd(e.Ad)
@@ -80,11 +112,11 @@ func (t *Tx) purge() {
 		if isVoid && e.Op == facts.Stored {
 			t.dropPostings(e)
 		}
-		if isVoid && (e.Op == facts.Registered || e.Op == facts.Extended) {
+		if isVoid && isSubject(e.Op) {
 			t.forgetSubject(e)
 		}
 		// The remaining Adopted and Killed entries create their stand-ins again.
-		e.deleted = isVoid || e.StandIn && e.Record == 0
+		e.deleted = isVoid || e.StandIn && e.Op == facts.Stored && e.Record == 0
 		t.Head.Purged = e.local
 	}
 	if len(entries) == t.StepSize() {
@@ -95,8 +127,9 @@ func (t *Tx) purge() {
 		if t.isVoid(t.segment(number).ID) {
 			t.setSegment(number, nil)
 		} else {
-			t.changeSegment(number).Applied = 0
-			t.Head.Reading.NeedsReset = true
+			t.startReplay(number)
+			t.changeSegment(number).Followed = 0 // the purge has deleted what a holder knew about the descriptions
+			t.Head.Reading.NeedsReset = !t.Head.IsHolder
 		}
 	}
 	t.Rows.After(t.store.s.Reclaims.Soon)

@@ -169,7 +169,7 @@ func (w workload) readLive(b *testing.B, s benchStore, length uint64, wait func(
 }
 
 // BenchmarkRows reports the compacted size of the rows, and the CPU time, for each advertisement. It compares the format without logs, a
-// reader, and an owner that has followed that reader and so lacks the items. With -v, it also logs the bytes of each kind of row.
+// reader, and an owner that has followed that reader and so does not have the items. With -v, it also logs the bytes of each kind of row.
 func BenchmarkRows(b *testing.B) {
 	for _, w := range workloads {
 		for _, mode := range []string{"backlog", "live"} {
@@ -207,7 +207,7 @@ func benchRows(b *testing.B, w workload, isLive bool) {
 	for more := true; more; {
 		entries, err := reader.Logs.EntriesBeyond(benchPeer, owner.Logs.Lengths(benchPeer), walkBatch)
 		storetest.Must(b, err)
-		_, err = owner.Logs.Follow(benchPeer, entries)
+		_, err = owner.Follow(benchPeer, nil, entries)
 		storetest.Must(b, err)
 		more = len(entries) > 0
 	}

@@ -2,6 +2,7 @@ package reconcile_test
 
 import (
 	"fmt"
+	"math/rand/v2"
 	"slices"
 
 	"github.com/ipfs/go-cid"
@@ -31,6 +32,11 @@ func (a *ad) String() string {
 	return fmt.Sprint("#", a.number)
 }
 
+func (a *ad) describe() string {
+	kind := [...]string{"invalid", "neutral", "add", "update", "remove"}[a.Kind]
+	return fmt.Sprintf("%s after %s: %s %q %v, extended: %t", a, a.previous, kind, a.ContextID, a.Addrs, a.Extension != nil)
+}
+
 func (a *ad) context() string { return string(a.ContextID) }
 
 // follows reports whether b is a or one of its ancestors.
@@ -44,6 +50,7 @@ func (a *ad) follows(b *ad) bool {
 // chain is a publisher, with the advertisements of all of its branches.
 type chain struct {
 	publisher peer.ID
+	provider  peer.ID
 	head      *ad
 	ads       []*ad // in the order of publication
 	byCID     map[cid.Cid]*ad
@@ -52,7 +59,8 @@ type chain struct {
 
 // newChain returns an empty chain. Chains with different indexes have different advertisements.
 func newChain(index uint64) *chain {
-	return &chain{publisher: peer.ID(fmt.Sprint("publisher", index)), byCID: make(map[cid.Cid]*ad), last: index * 1_000_000}
+	publisher := peer.ID(fmt.Sprint("publisher", index))
+	return &chain{publisher: publisher, provider: provider, byCID: make(map[cid.Cid]*ad), last: index * 1_000_000}
 }
 
 // publish appends an advertisement. An addition gets between one and three multihashes.
@@ -60,7 +68,7 @@ func (c *chain) publish(kind facts.Kind, context string) *ad {
 	c.last++
 	a := &ad{number: c.last, height: 1, previous: c.head}
 	a.CID, a.Kind = storetest.CID(a.number), kind
-	a.Body = facts.Body{Provider: provider, ContextID: []byte(context), Metadata: []byte(a.String())}
+	a.Body = facts.Body{Provider: c.provider, ContextID: []byte(context), Metadata: []byte(a.String())}
 	if c.head != nil {
 		a.Previous, a.height = c.head.CID, c.head.height+1
 	}
@@ -71,6 +79,23 @@ func (c *chain) publish(kind facts.Kind, context string) *ad {
 		a.Rejection = "bad signature"
 	}
 	c.head, c.ads, c.byCID[a.CID] = a, append(c.ads, a), a
+	return a
+}
+
+// publishRandom appends an advertisement of any kind, which may have addresses and extended providers.
+func (c *chain) publishRandom(rng *rand.Rand, context string) *ad {
+	kinds := append(slices.Repeat([]facts.Kind{facts.Addition, facts.Addition, facts.Addition, facts.Update, facts.Removal}, 3),
+		facts.Addition, facts.Neutral, facts.Unverified)
+	a := c.publish(pick(rng, kinds), context)
+	if a.Kind == facts.Neutral {
+		a.ContextID = nil
+	}
+	if rng.IntN(2) == 0 {
+		a.Addrs = []string{fmt.Sprint("/dns/host", rng.IntN(3))}
+	}
+	if rng.IntN(8) == 0 && a.Kind != facts.Removal {
+		a.Extension = &facts.Extension{Providers: []facts.ExtendedProvider{{ID: "other", Metadata: a.Metadata}}}
+	}
 	return a
 }
 

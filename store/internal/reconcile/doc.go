@@ -12,6 +12,8 @@
 //	migrated.go    items of an older format, which have no advertisement
 //	checkpoint.go  how much of the chain is done
 //	operator.go    waivers, resyncs and deletions
+//	follow.go      the entries of other writers
+//	members.go     adoption, lost items and duplicates, for which the log is compared with what the members of a pool have
 //	status.go      outcomes and backlogs
 //
 // Each transaction does a bounded share of the work that follows from it, which is all of it unless a context has hundreds of items. A

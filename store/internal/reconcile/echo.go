@@ -2,7 +2,6 @@ package reconcile
 
 import (
 	"cmp"
-	"errors"
 	"math"
 
 	"github.com/libp2p/go-libp2p/core/peer"
@@ -54,7 +53,7 @@ func (t *tx) sendEchoes() error {
 			}
 			return nil
 		})
-		if err != nil && !errors.Is(err, factlog.ErrBusy) { // a busy log is being deleted
+		if err != nil && !isUnwritable(err) { // a busy log is being deleted, and another member writes the others
 			return err
 		}
 	}
@@ -80,7 +79,7 @@ func (t *tx) echo(ad *Advertisement, at facts.Position) {
 }
 
 // retractEcho moves the echo of an advertisement that has just been read below all walks. The advertisement itself now has the effect, and
-// unlike its echo, it gets another position if its walk turns out to have begun at a stale head.
+// unlike its echo, it gets another position if its walk turns out to have started at a stale head.
 func (t *tx) retractEcho(a *factlog.Ad) {
 	if !t.Head.HasSynthetic {
 		return

@@ -1,6 +1,7 @@
 package reconcile_test
 
 import (
+	"cmp"
 	"errors"
 	"flag"
 	"fmt"
@@ -23,24 +24,25 @@ import (
 	"github.com/signpost-index/signpost/store/internal/storetest"
 )
 
-var sequences = flag.Uint64("sequences", 0, "the number of sequences in TestHistories; 0 selects the default")
+var sequences = flag.Uint64("sequences", 0, "the number of sequences in TestHistories and TestPoolHistories; 0 selects the default")
 
 // TestHistories runs random sequences of publications, walks, uploads, operator commands and faults against real stores. oracle_test.go
 // has what must hold after each step, and once the readers have no work left. For a long run, use
 //
 //	go test ./store/internal/reconcile -run TestHistories -sequences 3000 -timeout 0
 func TestHistories(t *testing.T) {
-	n := *sequences
-	if n == 0 {
-		n = 40
-		if testing.Short() {
-			n = 5
-		}
+	runSequences(t, 40, func(t *testing.T, seed uint64) { newWorld(t, seed).run() })
+}
+
+// runSequences calls run for consecutive seeds, each time with its own fake clock.
+func runSequences(t *testing.T, usual uint64, run func(t *testing.T, seed uint64)) {
+	if testing.Short() {
+		usual /= 8
 	}
 	first := seedtest.Seed(t)
-	for seed := first; seed < first+n; seed++ {
+	for seed := first; seed < first+cmp.Or(*sequences, usual); seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) { newWorld(t, seed).run() })
+			synctest.Test(t, func(t *testing.T) { run(t, seed) })
 		})
 	}
 }
@@ -168,8 +170,12 @@ func (w *world) run() {
 			w.settle()
 		}
 	}
+	var chains []*chain
+	for _, c := range w.sources {
+		chains = append(chains, c.chain)
+	}
 	for _, m := range w.members {
-		w.checkPostings(m)
+		m.checkPostings(chains...)
 	}
 }
 
@@ -181,24 +187,11 @@ func (w *world) log(m *member, format string, args ...any) {
 }
 
 func (w *world) publish(_ *member, c *source) {
-	kinds := append(slices.Repeat([]facts.Kind{facts.Addition, facts.Addition, facts.Addition, facts.Update, facts.Removal}, 3),
-		facts.Addition, facts.Neutral, facts.Unverified)
 	context := fmt.Sprint(string(c.publisher), "/", w.rand.IntN(w.contexts))
 	if w.sharesContext && len(w.sources) > 1 && w.rand.IntN(2) == 0 {
 		context = sharedContext
 	}
-	a := c.publish(pick(w.rand, kinds), context)
-	if a.Kind == facts.Neutral {
-		a.ContextID = nil
-	}
-	if w.rand.IntN(2) == 0 {
-		a.Addrs = []string{fmt.Sprint("/dns/host", w.rand.IntN(3))}
-	}
-	if w.rand.IntN(8) == 0 && a.Kind != facts.Removal {
-		a.Extension = &facts.Extension{Providers: []facts.ExtendedProvider{{ID: "other", Metadata: a.Metadata}}}
-	}
-	kind := [...]string{"invalid", "neutral", "add", "update", "remove"}[a.Kind]
-	w.log(nil, "publish %s after %s: %s %q %v, extended: %t", a, a.previous, kind, a.ContextID, a.Addrs, a.Extension != nil)
+	w.log(nil, "publish %s", c.publishRandom(w.rand, context).describe())
 }
 
 func (w *world) fork(_ *member, c *source) {
@@ -514,8 +507,7 @@ func (w *world) freezeOrThaw(m *member, c *source) {
 
 func (w *world) losePower(m *member, _ *source) {
 	w.log(m, "lose power")
-	fs := m.fs.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: pick(w.rand, []int{0, 50, 100}), RNG: rand.New(rand.NewPCG(1, 1))})
-	m.machine = openMachine(w.t, fs, w.tuning)
+	m.machine = openMachine(w.t, m.diskAfterPowerLoss(w.rand), w.tuning)
 	clear(m.uploads)
 	w.restarted(m)
 }
@@ -523,13 +515,7 @@ func (w *world) losePower(m *member, _ *source) {
 // failDisk makes the store lose what is not durable. Its uploads stay open, and must fail.
 func (w *world) failDisk(m *member, _ *source) {
 	w.log(m, "the disk fails")
-	recovered := m.s.Recovered()
-	m.broken.On()
-	if m.s.Probe() == nil {
-		w.t.Fatal("a write to a broken disk has succeeded")
-	}
-	m.broken.Off()
-	<-recovered
+	m.failAndRecover()
 	w.restarted(m)
 }
 

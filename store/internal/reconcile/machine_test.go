@@ -3,6 +3,7 @@ package reconcile_test
 import (
 	"errors"
 	"math"
+	"math/rand/v2"
 	"slices"
 	"testing"
 	"time"
@@ -14,6 +15,7 @@ import (
 	"github.com/signpost-index/signpost/store/internal/engine"
 	"github.com/signpost-index/signpost/store/internal/factlog"
 	"github.com/signpost-index/signpost/store/internal/reconcile"
+	"github.com/signpost-index/signpost/store/internal/records"
 	"github.com/signpost-index/signpost/store/internal/rows"
 	"github.com/signpost-index/signpost/store/internal/state"
 	"github.com/signpost-index/signpost/store/internal/storetest"
@@ -138,7 +140,7 @@ func (m *machine) store(c *chain, a *ad) {
 func (m *machine) catchUp(c *chain) {
 	for isBehind := true; isBehind; {
 		_, err := m.Logs.Update("catch up", c.publisher, func(tx *factlog.Tx) error {
-			isBehind = tx.IsBehind()
+			isBehind = tx.NeedsUpkeep()
 			tx.CatchUp()
 			return nil
 		})
@@ -185,9 +187,10 @@ func (m *machine) skim(c *chain, from *ad, at facts.Position, limit, batch int) 
 
 // follow copies up to limit entries from another machine, and returns their number.
 func (m *machine) follow(c *chain, source *machine, limit int) int {
-	entries, err := source.Logs.EntriesBeyond(c.publisher, m.Logs.Lengths(c.publisher), limit)
+	have := m.Logs.Lengths(c.publisher)
+	entries, err := source.Logs.EntriesBeyond(c.publisher, have, limit)
 	m.must(err)
-	_, err = m.Logs.Follow(c.publisher, entries)
+	_, err = m.Follow(c.publisher, have, entries)
 	m.must(err)
 	m.catchUp(c)
 	if len(entries) > 0 {
@@ -204,4 +207,40 @@ func (m *machine) setFrozen(frozen bool) {
 		}
 		return t.Unfreeze()
 	}))
+}
+
+// checkPostings checks that the index has the postings of the content that lookups find, once each, and no others.
+func (m *machine) checkPostings(chains ...*chain) {
+	var want uint64
+	contexts := make(map[string]bool)
+	for _, c := range chains {
+		for _, a := range c.matching(m.has) {
+			want += uint64(len(a.mhs))
+			contexts[a.context()] = true
+		}
+	}
+	m.must(records.On(m.s).Compact(m.t.Context()))
+	stats, err := m.s.Index.Stats(0)
+	m.must(err)
+	counts := m.s.CurrentCounts()
+	postings := stats.Entries + stats.InMemory
+	if postings != want || counts.Postings != want || counts.Records != uint64(len(contexts)) || counts.Garbage != 0 {
+		m.t.Fatalf("the index has %d postings and counts %+v, want %d in %d records", postings, counts, want, len(contexts))
+	}
+}
+
+// diskAfterPowerLoss returns a copy of the disk, with a random share of the writes that are not durable.
+func (m *machine) diskAfterPowerLoss(rng *rand.Rand) *vfs.MemFS {
+	return m.fs.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: pick(rng, []int{0, 50, 100}), RNG: rand.New(rand.NewPCG(1, 1))})
+}
+
+// failAndRecover makes the disk fail, so that the store loses what is not durable.
+func (m *machine) failAndRecover() {
+	recovered := m.s.Recovered()
+	m.broken.On()
+	if m.s.Probe() == nil {
+		m.t.Fatal("a write to a broken disk has succeeded")
+	}
+	m.broken.Off()
+	<-recovered
 }

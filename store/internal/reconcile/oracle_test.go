@@ -240,26 +240,6 @@ func (w *world) checkRegistry(m *member, c *source, want result, isRead map[*ad]
 	}
 }
 
-// checkPostings checks that the index has the postings of the content that lookups find, once each, and no others.
-func (w *world) checkPostings(m *member) {
-	var want uint64
-	contexts := make(map[string]bool)
-	for _, c := range w.sources {
-		for _, a := range c.matching(m.has) {
-			want += uint64(len(a.mhs))
-			contexts[a.context()] = true
-		}
-	}
-	m.must(records.On(m.s).Compact(w.t.Context()))
-	stats, err := m.s.Index.Stats(0)
-	m.must(err)
-	counts := m.s.CurrentCounts()
-	postings := stats.Entries + stats.InMemory
-	if postings != want || counts.Postings != want || counts.Records != uint64(len(contexts)) || counts.Garbage != 0 {
-		w.t.Fatalf("the index has %d postings and counts %+v, want %d in %d records", postings, counts, want, len(contexts))
-	}
-}
-
 // export returns a machine's whole log.
 func (m *member) export(c *source) []facts.Entry {
 	entries, err := m.Logs.EntriesBeyond(c.publisher, nil, math.MaxInt32)

@@ -19,7 +19,8 @@ import (
 
 // Reader writes the logs of the publishers whose chains this store reads. It is safe for concurrent use.
 //
-// Its methods return factlog.ErrBusy while a log's tables are being built again, which ends without the caller's help.
+// Its methods return factlog.ErrBusy while a log's tables are being built again, which ends without the caller's help. Those that
+// write return factlog.ErrNotOwner at a holder, and at an owner that has withdrawn the log.
 type Reader struct {
 	Logs *factlog.Store
 	// Task must be passed to the engine, which runs it in the background.
@@ -74,6 +75,9 @@ func (r *Reader) updateIn(st *state.Tx, publisher peer.ID, fn func(*tx) error) e
 	t := &tx{r: r}
 	err := r.Logs.UpdateIn(st, publisher, func(logTx *factlog.Tx) error {
 		t.Tx = logTx
+		if !t.MayWrite() {
+			return factlog.ErrNotOwner
+		}
 		if t.IsBehind() {
 			return factlog.ErrBusy
 		}
@@ -91,6 +95,11 @@ func (r *Reader) updateIn(st *state.Tx, publisher peer.ID, fn func(*tx) error) e
 	}
 	st.After(func() { r.noteWork(publisher, hasLocalWork(&t.Head)) })
 	return t.sendEchoes()
+}
+
+// isUnwritable reports whether an error means only that a log accepts no entries from this store for the time being.
+func isUnwritable(err error) bool {
+	return errors.Is(err, factlog.ErrBusy) || errors.Is(err, factlog.ErrNotOwner)
 }
 
 // view runs fn as a transaction that only reads a publisher's log.
@@ -122,7 +131,7 @@ func (r *Reader) finishAll(ctx context.Context) error {
 		r.s.BetweenTransactions(func() { publishers = slices.Collect(maps.Keys(r.unfinished)) })
 		for _, publisher := range publishers {
 			_, err := r.s.Update(func(st *state.Tx) error { return r.updateIn(st, publisher, (*tx).loadUnfinished) })
-			if err != nil && !errors.Is(err, factlog.ErrBusy) || ctx.Err() != nil {
+			if err != nil && !isUnwritable(err) || ctx.Err() != nil {
 				return cmp.Or(ctx.Err(), err)
 			}
 			worked = worked || err == nil

@@ -75,7 +75,7 @@ func TestLargeRemovalTakesLinearTime(t *testing.T) {
 		m.poll(c, c.head, 500)
 	}
 	m.storeQuickly(c)
-	remaining := func() uint64 { return m.Logs.Segments(c.publisher)[0].Items }
+	remaining := func() uint64 { return uint64(m.Logs.Segments(c.publisher)[0].Local.N) }
 
 	removal := c.publish(facts.Removal, "large")
 	m.poll(c, removal, 1)
@@ -186,7 +186,7 @@ func TestRefillAddsToTheExistingItem(t *testing.T) {
 	}
 	m.settle(c)
 	m.wantFound(c, a)
-	if got := m.Logs.Segments(c.publisher)[0].Items; got != 1 {
+	if got := m.Logs.Segments(c.publisher)[0].Local.N; got != 1 {
 		t.Errorf("the store has %d items, want 1", got)
 	}
 }

@@ -70,7 +70,7 @@ func (r *Reader) Begin(publisher peer.ID, ad cid.Cid) (*Upload, error) {
 func (t *tx) uploadFor(a *factlog.Ad) (rows.Upload, error) {
 	var item uint64
 	if a.Refilling() {
-		item = cmp.Or(localItem(a), t.migratedItemOf(a))
+		item = t.refilledItem(a)
 	}
 	switch old := a.Upload(); {
 	case old.Record != 0 && (!old.IsRefill || old.Record == item):
@@ -80,6 +80,14 @@ func (t *tx) uploadFor(a *factlog.Ad) (rows.Upload, error) {
 	}
 	id, err := t.Rows.NewID()
 	return rows.Upload{Record: id}, err
+}
+
+// refilledItem returns the record ID of the item to which a refill adds, or 0 if it has to store a new one.
+func (t *tx) refilledItem(a *factlog.Ad) uint64 {
+	if a.Replacing() {
+		return 0
+	}
+	return cmp.Or(localItem(a), t.migratedItemOf(a))
 }
 
 // Put adds multihashes. It is idempotent, and does not retain mhs or its elements. It returns engine.ErrFrozen or engine.ErrNoSpace if
@@ -156,7 +164,7 @@ func (u *Upload) Commit() error {
 }
 
 func (t *tx) finishRefill(a *factlog.Ad, record uint64) error {
-	if record != cmp.Or(localItem(a), t.migratedItemOf(a)) {
+	if record != t.refilledItem(a) {
 		return engine.ErrConflict
 	}
 	if len(a.Items) == 0 && a.Waiver == nil {

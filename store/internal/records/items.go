@@ -154,15 +154,28 @@ func HasItem(r engine.Reader, id uint64) (bool, error) {
 	return found, err
 }
 
-func recordOfItem(t *state.Tx, id uint64) (recID uint64, rec rows.Record, err error) {
-	recID, rec, found, err := resolveID(t.Batch, id)
+// BodyOfItem returns the provider, the context ID and the metadata of the record that has the item with the record ID id.
+func BodyOfItem(s *state.State, r engine.Reader, id uint64) (facts.Body, error) {
+	_, rec, err := readRecordOfItem(r, id)
 	if err != nil {
-		return 0, rec, err
+		return facts.Body{}, err
 	}
-	if !found {
-		return 0, rec, fmt.Errorf("no record has the item with the ID %d: %w", id, rows.ErrCorrupt)
+	provider, err := s.Peers.Name(r, rec.Provider)
+	return facts.Body{Provider: provider, ContextID: rec.ContextID, Metadata: rec.Metadata}, err
+}
+
+func recordOfItem(t *state.Tx, id uint64) (recID uint64, rec rows.Record, err error) {
+	if recID, rec, err = readRecordOfItem(t.Batch, id); err == nil {
+		rec.Publisher, err = t.State.Peers.Name(t.Batch, rec.Writer)
 	}
-	rec.Publisher, err = t.State.Peers.Name(t.Batch, rec.Writer)
+	return recID, rec, err
+}
+
+func readRecordOfItem(r engine.Reader, id uint64) (recID uint64, rec rows.Record, err error) {
+	recID, rec, found, err := resolveID(r, id)
+	if err == nil && !found {
+		err = fmt.Errorf("no record has the item with the ID %d: %w", id, rows.ErrCorrupt)
+	}
 	return recID, rec, err
 }
 

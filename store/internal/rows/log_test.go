@@ -38,6 +38,7 @@ func sampleLogRows() []Row {
 		}),
 		entry(LogEntry{}, facts.Entry{Op: facts.Read, Ad: ad, Kind: facts.Neutral, Position: at}),
 		entry(LogEntry{Record: 300}, facts.Entry{Op: facts.Stored, Ad: ad, Context: context, Position: at, Source: ad, Multihashes: 300}),
+		entry(LogEntry{StandIn: true, IsCopied: true, Record: 300}, facts.Entry{Op: facts.Stored, Ad: ad, Position: at}),
 		entry(LogEntry{StandIn: true, Dead: true}, facts.Entry{Op: facts.Stored, Ad: ad, Position: at, Migrated: true}),
 		entry(LogEntry{}, facts.Entry{Op: facts.Described, Ad: ad, Context: context, Position: at, Source: other, Body: body}),
 		entry(LogEntry{Target: LogName{2, 300}}, facts.Entry{Op: facts.Killed}),
@@ -65,16 +66,26 @@ func sampleLogRows() []Row {
 				Height: 300, InheritedHeight: 200, NeedsReset: true, RefillFailed: true, LimitFrom: cidOf(3), LimitDepth: 9,
 			},
 		},
-		&Segment{ID: sampleName.Segment, Length: 300, LastTime: later, Applied: 200, Have: 100, Items: 50, Multihashes: 1 << 40},
+		&LogHead{IsHolder: true, IsShedding: true, IsLeaving: true, Clock: later},
+		&Segment{
+			ID: sampleName.Segment, Length: 300, LastTime: later, IsReplaying: true, Replayed: 200,
+			Live: ItemCount{60, 290}, Local: ItemCount{50, 90}, Multihashes: 1 << 40, Have: 100,
+		},
+		&Segment{
+			ID: sampleName.Segment, Followed: 300, IsLeaving: true, IsDropping: true, Dropped: 7, Drops: 2,
+			Incoming: Incoming{Stage: Loading, Through: 300, Loaded: ad},
+		},
+		&Reservation{Record: 300, Multihashes: 1 << 40},
 		&AdIndex{Entries: []LogName{{2, 300}, {1, 1 << 31}}},
 		&AdIndex{
-			Reset: later, Queue: Unstored, Link: at, LinkCID: cidOf(1), Superseded: true, Refill: true,
+			Reset: later, Queue: Unstored, Link: at, LinkCID: cidOf(1), Superseded: true, Refill: true, Replace: true,
 			Upload:  Upload{Record: 300, IsRefill: true, Multihashes: 9, Cursor: "cursor"},
 			Trouble: Trouble{Attempts: 300, Since: wall, Next: wall.Add(time.Minute), Reason: "why"},
 		},
 		&ContextIndex{Classes: [NumClasses]Members{Current: one(read), Items: one(item)}, Description: item.Name},
 		&ContextIndex{Classes: [NumClasses]Members{Removals: one(read), Removed: one(item)}, DeletedAt: later},
 		&ContextIndex{Classes: [NumClasses]Members{several, several, several, several}, Description: item.Name, Dirty: true},
+		&ContextIndex{Classes: [NumClasses]Members{Items: one(item)}, Shown: ShownDescription{later, read.Name}},
 		&LogName{2, 300},
 	}
 }
@@ -138,6 +149,7 @@ func logKeyOf(prefix byte, p LogKeyParts) []byte {
 		PrefixDirty:   ContextRowKey(PrefixDirty, p.Publisher, p.Context),
 		PrefixQueue:   QueueKey(p.Publisher, p.Queue, p.Position, p.Ad),
 		PrefixUpload:  UploadKey(p.Publisher, p.Ad),
+		PrefixReserve: ReservationKey(p.Publisher, p.Name),
 		PrefixSubject: SubjectKey(p.Publisher, p.Op, p.Context),
 	}[prefix]
 }

@@ -19,8 +19,10 @@ type LogEntry struct {
 	Target LogName // the item of a Killed or Adopted entry
 	Record uint64  // the record ID in the item's postings; 0 if this store does not have them
 	// StandIn marks a row that is not an entry of the log. It holds what Adopted and Killed entries have said about an item whose Stored
-	// entry had not arrived. Its Op is Stored.
+	// entry had not arrived, or an item or a subject that the store knows only from a copy or as a holder.
 	StandIn bool
+	// IsCopied marks the stand-in of an item that no entry of the log mentions. It exists only while the store has the item's postings.
+	IsCopied bool
 	// Dead marks a Stored row whose item has been killed. Such a row stays only as a stand-in, or as the description of its context.
 	Dead bool
 }
@@ -47,6 +49,9 @@ func (w *LogEntry) fields(c *codec) {
 	hasCID, hasPreviousCID, hasBody := w.CID.Defined(), w.PreviousCID.Defined(), w.Body != nil
 	hasRecord, isOwnSource := w.Record != 0, w.isOwnSource()
 	c.flags(&w.StandIn, &w.Dead, &hasCID, &hasPreviousCID, &hasBody, &hasRecord, &isOwnSource, &w.Migrated)
+	if w.StandIn {
+		c.flags(&w.IsCopied)
+	}
 
 	born := w.Name.Segment.Born
 	switch w.Op {

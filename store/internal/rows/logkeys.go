@@ -32,6 +32,7 @@ const (
 	PrefixQueue   = 'Q' // Q pub4 queue pos12 hash10        an advertisement that needs work; no value
 	PrefixUpload  = 'U' // U pub4 hash10                    an advertisement with an Upload; no value
 	PrefixSubject = 'F' // F hash10 op pub4                 the LogName of the newest Registered or Extended entry of a subject
+	PrefixReserve = 'I' // I pub4 name8                     Reservation
 )
 
 // LogName is a segment.Name in which the segment is replaced by the store's own number for it. Those numbers start at 1 in each log.
@@ -103,6 +104,11 @@ func EntryKey(publisher uint32, name LogName) []byte {
 	return appendName(LogKey(PrefixEntry, publisher), name)
 }
 
+// ReservationKey returns the key of a Reservation row.
+func ReservationKey(publisher uint32, name LogName) []byte {
+	return appendName(LogKey(PrefixReserve, publisher), name)
+}
+
 // AdPrefix returns the prefix of an advertisement's AdIndex rows in all logs.
 func AdPrefix(ad facts.AdID) []byte {
 	return append(append(make([]byte, 0, 1+facts.HashBytes+4), PrefixAd), ad[:]...)
@@ -161,7 +167,7 @@ func appendPosition(k []byte, p facts.Position) []byte {
 	return binary.BigEndian.AppendUint32(binary.BigEndian.AppendUint64(k, uint64(p.Seen)), ^p.Below)
 }
 
-// LogKeyParts has the components of any key of a log. Those that the key lacks are zero.
+// LogKeyParts has the components of any key of a log. Those that the key does not have are zero.
 type LogKeyParts struct {
 	Publisher uint32
 	Name      LogName // only Name.Segment in a segment's key
@@ -190,7 +196,7 @@ func ParseLogKey(k []byte) (p LogKeyParts, err error) {
 	case PrefixHead, PrefixAd, PrefixSubject:
 	case PrefixSegment:
 		p.Name.Segment = uint32(c.uintPart(4))
-	case PrefixEntry:
+	case PrefixEntry, PrefixReserve:
 		p.Name = c.namePart()
 	case PrefixUpload:
 		c.hash((*[facts.HashBytes]byte)(&p.Ad))

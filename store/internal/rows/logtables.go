@@ -40,6 +40,14 @@ type LogHead struct {
 	Purging   bool
 	Purged    LogName
 
+	// IsHolder is true if the store keeps no log, but only some of the publisher's items. IsShedding is true until it has deleted the rows
+	// that it does not need for those, which continues after the entry Purged.
+	IsHolder, IsShedding bool
+	// IsLeaving is true if an owner no longer promises to keep the log.
+	IsLeaving bool
+	// Clock is the latest time that the store has learned other than from the last entry of a segment.
+	Clock segment.Time
+
 	Reset        segment.Time // the time of the newest Reset entry
 	Cancelled    segment.Time // the time of the newest Reset entry that cancels waivers
 	Inherited    facts.AdID   // the advertisement of the Inherited entry with IsCheckpoint; see also IsConverted
@@ -70,7 +78,7 @@ type Reading struct {
 	// clears this field.
 	Awaited facts.AdID
 	// IsContested is true if several walks have offered different addresses or extended providers while a gap was open. The registry is
-	// then wrong if one of them turns out to have begun at a stale head.
+	// then wrong if one of them turns out to have started at a stale head.
 	IsContested bool
 	// Height is the number of advertisements up to Checkpoint. It is an estimate if the chain has forked, or while Checkpoint is behind.
 	Height uint64
@@ -110,7 +118,8 @@ func (w *Reading) fields(c *codec) {
 }
 
 func (w *LogHead) fields(c *codec) {
-	c.flags(&w.Purging, &w.Refill, &w.IsConverted, &w.HasSynthetic)
+	c.flags(&w.Purging, &w.Refill, &w.IsConverted, &w.HasSynthetic, &w.IsHolder, &w.IsShedding, &w.IsLeaving)
+	c.clock(&w.Clock, 0)
 	c.clock(&w.Forgotten, 0)
 	w.Purged.fields(c)
 	c.clock(&w.Reset, 0)
@@ -123,29 +132,6 @@ func (w *LogHead) fields(c *codec) {
 	c.uvarint(&w.Dirty)
 	c.uvarint(&w.Ads)
 	w.Reading.fields(c)
-}
-
-// Segment is the row of one segment of a log. A segment that the log knows only from Adopted and Killed entries has the length 0.
-type Segment struct {
-	ID       segment.ID
-	Length   uint32       // the log has the entries up to this number, apart from obsolete ones
-	LastTime segment.Time // the time of the entry Length
-	Applied  uint32       // the tables reflect at least the entries up to this number
-	Have     uint32       // the store has the postings of each live item up to this number
-	// Items and Multihashes count the live items whose postings the store has.
-	Items, Multihashes uint64
-}
-
-func (w *Segment) fields(c *codec) {
-	c.clock(&w.ID.Born, 0)
-	c.uvarint(&w.ID.Nonce)
-	c.uint32(&w.Length)
-	c.clock(&w.LastTime, w.ID.Born)
-	c.uint32(&w.Applied)
-	c.uint32(&w.Have)
-	c.uvarint(&w.Items)
-	c.uvarint(&w.Multihashes)
-	c.require(w.Applied <= w.Length)
 }
 
 // AdIndex is the row that lists a log's entries about one advertisement. It also holds what only this store knows about it.
@@ -161,6 +147,7 @@ type AdIndex struct {
 
 	Superseded bool // a removal follows this addition or update
 	Refill     bool // the multihashes are to be fetched again into an existing item
+	Replace    bool // they are to become a new item instead
 	Upload     Upload
 	Trouble    Trouble
 }
@@ -175,7 +162,7 @@ type Upload struct {
 
 func (w *AdIndex) fields(c *codec) {
 	hasReset, isQueued, hasLink, hasUpload := w.Reset != 0, w.Queue != NotQueued, !w.Link.IsZero(), w.Upload.Record != 0
-	c.flags(&w.Superseded, &w.Refill, &hasReset, &isQueued, &hasLink, &hasUpload, &w.Upload.IsRefill)
+	c.flags(&w.Superseded, &w.Refill, &hasReset, &isQueued, &hasLink, &hasUpload, &w.Upload.IsRefill, &w.Replace)
 	var base LogName
 	for i := range listItems(c, &w.Entries) {
 		w.Entries[i].fieldsAfter(c, base)
@@ -246,6 +233,14 @@ type ContextIndex struct {
 	Description LogName
 	DeletedAt   segment.Time
 	Dirty       bool // the context has a row under PrefixDirty
+	// Shown is the description whose metadata the record has, if that is newer than Description. Otherwise it is the zero value.
+	Shown ShownDescription
+}
+
+// ShownDescription identifies a Stored or Described entry that is not in the log.
+type ShownDescription struct {
+	Time segment.Time
+	Name LogName
 }
 
 // contextShape says which fields of a ContextIndex are stored. Most contexts have one addition, and either its item or a removal.
@@ -255,6 +250,7 @@ type contextShape struct {
 	isItemDescribed bool // the description is the newest item
 	isItemCurrent   bool // the oldest item has the position of the newest current advertisement
 	isUndescribed   bool
+	isShown         bool
 }
 
 func (w *ContextIndex) shape() (s contextShape) {
@@ -262,6 +258,7 @@ func (w *ContextIndex) shape() (s contextShape) {
 		s.has[class], s.hasSeveral[class] = members.Count > 0, members.Count > 1
 	}
 	s.isDeleted = w.DeletedAt != 0
+	s.isShown = !w.Shown.Name.IsZero()
 	s.isUndescribed = w.Description.IsZero()
 	s.isItemDescribed = s.has[Items] && w.Description == w.Classes[Items].Last.Name
 	s.isItemCurrent = s.has[Items] && s.has[Current] && w.Classes[Items].First.Position == w.Classes[Current].Last.Position
@@ -271,7 +268,8 @@ func (w *ContextIndex) shape() (s contextShape) {
 // fields stores each member relative to the preceding one. These rows are in random order, so block compression does little for them.
 func (w *ContextIndex) fields(c *codec) {
 	s := w.shape()
-	c.flags(&s.has[Removals], &s.has[Current], &s.has[Removed], &s.has[Items], &s.isItemDescribed, &s.isItemCurrent, &s.isUndescribed)
+	c.flags(&s.has[Removals], &s.has[Current], &s.has[Removed], &s.has[Items],
+		&s.isItemDescribed, &s.isItemCurrent, &s.isUndescribed, &s.isShown)
 	c.flags(&s.hasSeveral[Removals], &s.hasSeveral[Current], &s.hasSeveral[Removed], &s.hasSeveral[Items], &s.isDeleted, &w.Dirty)
 
 	base := Member{Position: facts.Position{Seen: ledgerEpoch * 1000}}
@@ -300,6 +298,10 @@ func (w *ContextIndex) fields(c *codec) {
 	}
 	if s.isDeleted {
 		c.clock(&w.DeletedAt, base.Position.Seen)
+	}
+	if s.isShown {
+		c.clock(&w.Shown.Time, base.Position.Seen)
+		w.Shown.Name.fieldsAfter(c, base.Name)
 	}
 	switch {
 	case s.isItemDescribed && c.reading:

@@ -1,0 +1,70 @@
+package reconcile
+
+import (
+	"reflect"
+	"slices"
+
+	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/signpost-index/signpost/internal/content/facts"
+	"github.com/signpost-index/signpost/internal/content/segment"
+	"github.com/signpost-index/signpost/store/internal/engine"
+	"github.com/signpost-index/signpost/store/internal/factlog"
+	"github.com/signpost-index/signpost/store/internal/rows"
+)
+
+// Follow takes the entries of another owner; see factlog.Tx.Follow. It leaves the work that follows from them to the reader, with one
+// exception. Of two concurrent entries about a provider, the later one wins, although it may come from an older advertisement. Only an
+// owner that receives both can notice that, because the loser is then deleted. That owner writes the right value again.
+func (r *Reader) Follow(publisher peer.ID, have segment.Lengths, entries []facts.Entry) (engine.Seq, error) {
+	return r.Logs.Update("follow the log of", publisher, func(logTx *factlog.Tx) error {
+		t := &tx{Tx: logTx, r: r}
+		if err := t.Follow(have, entries); err != nil || len(t.Displaced()) == 0 || !t.MayWrite() {
+			return err
+		}
+		t.Flush()
+		for _, loser := range t.Displaced() {
+			if loser.Op == facts.Registered {
+				t.mergeRegistration(loser.Provider)
+			} else {
+				t.mergeExtension(loser.Extension)
+			}
+		}
+		return nil
+	})
+}
+
+// mergeRegistration keeps those parts of a displaced registration that come from newer advertisements than the log's.
+func (t *tx) mergeRegistration(loser *facts.Provider) {
+	merged := *t.Registration(loser.ID)
+	hasNewerAddrs := !slices.Equal(loser.Addrs, merged.Addrs) && t.prevails(loser.AddrsFrom, merged.AddrsFrom)
+	if hasNewerAddrs {
+		merged.Addrs, merged.AddrsFrom = loser.Addrs, loser.AddrsFrom
+	}
+	hasNewerAd := t.PositionOf(merged.Last).Before(t.PositionOf(loser.Last))
+	if hasNewerAd {
+		merged.LastAd, merged.LastAdTime, merged.Last = loser.LastAd, loser.LastAdTime, loser.Last
+	}
+	if hasNewerAddrs || hasNewerAd {
+		t.Write(facts.Entry{Op: facts.Registered, Provider: &merged})
+	}
+}
+
+func (t *tx) mergeExtension(loser *facts.Extension) {
+	current := t.Extension(loser.Provider, loser.ContextID)
+	differs := loser.Override != current.Override || !reflect.DeepEqual(loser.Providers, current.Providers)
+	if differs && t.prevails(loser.From, current.From) {
+		t.Write(facts.Entry{Op: facts.Extended, Extension: loser})
+	}
+}
+
+// prevails reports whether a displaced value comes from a newer advertisement than the different one that has won. While positions are
+// being corrected, only another walk can tell, so it makes the reader read the chain again instead.
+func (t *tx) prevails(loser, winner facts.Origin) bool {
+	lost, won := t.PositionOf(loser), t.PositionOf(winner)
+	if !lost.IsZero() && !won.IsZero() && t.Head.Queued[rows.Misplaced] > 0 {
+		t.readAgain()
+		return false
+	}
+	return won.Before(lost)
+}
