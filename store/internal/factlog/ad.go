@@ -24,6 +24,8 @@ type Ad struct {
 	counted bool       // rows.LogHead.Ads includes it
 	// hadUpload is true if the advertisement has a row under rows.PrefixUpload on disk.
 	hadUpload bool
+	// hadDuplicates is true if it has one under rows.PrefixDuplicated.
+	hadDuplicates bool
 }
 
 // adState is the fold of an advertisement's entries.
@@ -142,7 +144,7 @@ func (t *Tx) loadAd(id facts.AdID) *Ad {
 		a.entries = append(a.entries, t.indexedEntry(name))
 	}
 	a.adState = foldAd(a.entries, a.row.Reset, t.Head.Cancelled)
-	a.counted, a.hadUpload = a.isCounted(), a.row.Upload.Record != 0
+	a.counted, a.hadUpload, a.hadDuplicates = a.isCounted(), a.row.Upload.Record != 0, len(a.Items) > 1
 	a.places = a.wantedPlaces()
 	a.queued = a.queuePlace(a.row.Queue)
 	return a

@@ -16,7 +16,7 @@ import (
 // Prefixes lists the kinds of row that a Checker checks.
 var Prefixes = []byte{
 	rows.PrefixEntry, rows.PrefixHead, rows.PrefixSegment, rows.PrefixAd, rows.PrefixMembers, rows.PrefixMember, rows.PrefixDirty,
-	rows.PrefixQueue, rows.PrefixUpload, rows.PrefixSubject, rows.PrefixReserve,
+	rows.PrefixQueue, rows.PrefixUpload, rows.PrefixDuplicated, rows.PrefixSubject, rows.PrefixReserved,
 }
 
 // checkChanges makes the transaction fail if it would write rows that violate an invariant.
@@ -115,7 +115,9 @@ func (c *Checker) CheckRow(k, _ []byte) error {
 		t.require(a.row.Reset == t.Head.Reset && a.queued == queuePlace{key.Queue, key.Position}, "the advertisement is not queued here")
 	case rows.PrefixUpload:
 		t.require(t.loadAd(key.Ad).hadUpload, "the advertisement has no upload")
-	case rows.PrefixReserve:
+	case rows.PrefixDuplicated:
+		t.require(t.loadAd(key.Ad).hadDuplicates, "the advertisement has no duplicates")
+	case rows.PrefixReserved:
 		t.checkReservation(key.Name)
 	case rows.PrefixSubject:
 		e := t.subject(k)
@@ -228,7 +230,9 @@ func (t *Tx) checkAd(id facts.AdID) {
 		isEnd := p.member == members.First || p.member == members.Last
 		t.require(isEnd || t.has(rows.MemberKey(t.log.number, p.context, p.class, p.member)), "the context lacks the advertisement")
 	}
-	t.require(!a.hadUpload || t.has(rows.UploadKey(t.log.number, id)), "the list of uploads lacks the advertisement")
+	isInList := func(prefix byte) bool { return t.has(rows.AdListKey(prefix, t.log.number, id)) }
+	t.require(!a.hadUpload || isInList(rows.PrefixUpload), "the advertisement is not in the list of uploads")
+	t.require(!a.hadDuplicates || isInList(rows.PrefixDuplicated), "the advertisement is not in the list of duplicates")
 	if a.row.Reset != t.Head.Reset {
 		return // the rest is derived again when the advertisement is loaded
 	}

@@ -90,7 +90,10 @@ func (t *Tx) writeAd(a *Ad) {
 		t.discardUpload(w)
 	}
 	if hasUpload := w.Upload.Record != 0; hasUpload != a.hadUpload {
-		t.Fail(t.Rows.SetOrDelete(rows.UploadKey(t.log.number, a.ID), hasUpload, nil))
+		t.Fail(t.Rows.SetOrDelete(rows.AdListKey(rows.PrefixUpload, t.log.number, a.ID), hasUpload, nil))
+	}
+	if hasDuplicates := len(a.Items) > 1; hasDuplicates != a.hadDuplicates {
+		t.Fail(t.Rows.SetOrDelete(rows.AdListKey(rows.PrefixDuplicated, t.log.number, a.ID), hasDuplicates, nil))
 	}
 	if w.Link.IsZero() {
 		w.LinkCID = cid.Undef

@@ -14,7 +14,7 @@
 //
 // # Rows
 //
-// The log is stored as it is, with one row for each entry. Two indexes refer to those rows by name, and three lists say what needs work:
+// The log is stored as it is, with one row for each entry. Two indexes refer to those rows by name, and four lists say what needs work:
 //
 //	entries     name → entry                                           rows.LogEntry    entries.go, apply.go
 //	ads         advertisement → its entries, and the link to it        rows.AdIndex     ad.go
@@ -22,6 +22,7 @@
 //	queues      the advertisements that need work, by position                          queue.go
 //	dirty       the contexts that need work                                             context.go
 //	uploads     the advertisements whose postings are incomplete                        commit.go
+//	duplicates  the advertisements that have several items                              lookup.go
 //
 // The rows of a copy are separate from these: each item has a reservation while its postings arrive (incoming.go).
 //

@@ -214,15 +214,6 @@ func compareQueues(tx *factlog.Tx, want model.Chain, h *history) error {
 			wantQueue[id], wantLink[id] = queue, position(at)
 		}
 	}
-	items := make(map[model.AdID]int)
-	for _, item := range want.Items {
-		if _, isRead := want.Ads[item.Ad.ID]; isRead {
-			items[item.Ad.ID]++
-		}
-		if items[item.Ad.ID] > 1 {
-			wantQueue[item.Ad.ID] = rows.Duplicated
-		}
-	}
 	for _, e := range want.Unstored(nil) {
 		wantQueue[e.Ad.ID] = rows.Unstored
 	}

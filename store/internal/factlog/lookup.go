@@ -7,6 +7,7 @@ import (
 
 	"github.com/signpost-index/signpost/internal/content/facts"
 	"github.com/signpost-index/signpost/internal/content/segment"
+	"github.com/signpost-index/signpost/store/internal/engine"
 	"github.com/signpost-index/signpost/store/internal/rows"
 )
 
@@ -55,6 +56,21 @@ func (t *Tx) LiveItemsAfter(id segment.ID, after uint32) (items []*facts.Entry, 
 		next = entries[len(entries)-1].local.N
 	}
 	return items, next
+}
+
+// DuplicatedAfter returns up to StepSize of the advertisements that had several items when the transaction started, in the order of their
+// IDs. Unlike a queue, that list includes advertisements that no walk has read.
+func (t *Tx) DuplicatedAfter(after facts.AdID) (ads []*Ad) {
+	first := append(rows.AdListKey(rows.PrefixDuplicated, t.log.number, after), 0)
+	t.Fail(engine.Scan(t.reader, first, rows.KeyEnd(rows.LogKey(rows.PrefixDuplicated, t.log.number)), func(k, _ []byte) error {
+		key, err := rows.ParseLogKey(k)
+		ads = append(ads, t.Ad(key.Ad))
+		if err == nil && len(ads) == t.StepSize() {
+			return engine.ErrStop
+		}
+		return err
+	}))
+	return ads
 }
 
 // NoteLastLive lowers the number that reports give as segment.Holding.Live. The caller must have found no live item above it.

@@ -43,8 +43,6 @@ func (a *Ad) neededWork(describes bool) rows.Queue {
 		return rows.Unread
 	case a.isWanted():
 		return rows.Unstored
-	case len(a.Items) > 1 && a.Read:
-		return rows.Duplicated
 	case a.Waiver != nil && a.Waiver.Outcome == facts.Rejected && len(a.Items) == 0:
 		return rows.Refused
 	}

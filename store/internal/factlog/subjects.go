@@ -80,9 +80,11 @@ func (t *Tx) noteRivals(a, b *entry) {
 	t.displaced = append(t.displaced, &a.Entry)
 }
 
-// offerSubject stores a Registered or Extended entry as a stand-in, unless the store already has the same or a newer one.
+// offerSubject stores a Registered or Extended entry as a stand-in, unless the store already has the same or a newer one. A stand-in never
+// replaces an entry of the log, which would then be missing from Displaced when the real one arrives.
 func (t *Tx) offerSubject(e *facts.Entry) {
-	if current := t.subject(t.subjectKeyOf(e)); t.isVoid(e.Name.Segment) || current != nil && current.Compare(e) >= 0 {
+	current := t.subject(t.subjectKeyOf(e))
+	if t.isVoid(e.Name.Segment) || current != nil && (current.Compare(e) >= 0 || !current.StandIn && !t.Head.IsHolder) {
 		return
 	}
 	name := rows.LogName{Segment: t.numberOf(e.Name.Segment), N: e.Name.N}

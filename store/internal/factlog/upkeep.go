@@ -34,7 +34,8 @@ func (t *Tx) Forget(until segment.Time) {
 		Forgotten: until, Purging: true, LastSegment: t.Head.LastSegment, Clock: t.clock,
 		IsHolder: t.Head.IsHolder, IsShedding: t.Head.IsHolder, IsLeaving: t.Head.IsLeaving,
 	}
-	for _, prefix := range []byte{rows.PrefixQueue, rows.PrefixDirty, rows.PrefixMembers, rows.PrefixMember, rows.PrefixUpload} {
+	tables := []byte{rows.PrefixQueue, rows.PrefixDirty, rows.PrefixMembers, rows.PrefixMember, rows.PrefixUpload, rows.PrefixDuplicated}
+	for _, prefix := range tables {
 		t.Fail(t.Rows.DeletePrefix(rows.LogKey(prefix, t.log.number)))
 	}
 	if len(t.ads.all) > 0 || len(t.contexts.all) > 0 {

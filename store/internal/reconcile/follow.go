@@ -19,19 +19,27 @@ import (
 func (r *Reader) Follow(publisher peer.ID, have segment.Lengths, entries []facts.Entry) (engine.Seq, error) {
 	return r.Logs.Update("follow the log of", publisher, func(logTx *factlog.Tx) error {
 		t := &tx{Tx: logTx, r: r}
-		if err := t.Follow(have, entries); err != nil || len(t.Displaced()) == 0 || !t.MayWrite() {
+		if err := t.Follow(have, entries); err != nil {
 			return err
 		}
-		t.Flush()
-		for _, loser := range t.Displaced() {
-			if loser.Op == facts.Registered {
-				t.mergeRegistration(loser.Provider)
-			} else {
-				t.mergeExtension(loser.Extension)
-			}
-		}
+		t.mergeDisplaced()
 		return nil
 	})
+}
+
+// mergeDisplaced writes those values again that have lost to the values of older advertisements.
+func (t *tx) mergeDisplaced() {
+	if len(t.Displaced()) == 0 || !t.MayWrite() {
+		return
+	}
+	t.Flush()
+	for _, loser := range t.Displaced() {
+		if loser.Op == facts.Registered {
+			t.mergeRegistration(loser.Provider)
+		} else {
+			t.mergeExtension(loser.Extension)
+		}
+	}
 }
 
 // mergeRegistration keeps those parts of a displaced registration that come from newer advertisements than the log's.

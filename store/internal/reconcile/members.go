@@ -11,14 +11,13 @@ import (
 	"github.com/signpost-index/signpost/internal/content/facts"
 	"github.com/signpost-index/signpost/internal/content/segment"
 	"github.com/signpost-index/signpost/store/internal/factlog"
-	"github.com/signpost-index/signpost/store/internal/rows"
 )
 
 // Adopt writes what a member's items show, but the log does not: that items exist, that others have been killed, and their descriptions and
 // subjects. No item moves, or changes its name. The member may be this store.
 //
-// That matters only after entries have been lost with all of their owners. It is safe at any time, but the log should first get all that
-// other owners have, because an adopted subject replaces a newer one that arrives later.
+// That matters only after entries have been lost with all of their owners. It is safe at any time, but writes needless entries unless the
+// log has first got all that the other owners have.
 func (r *Reader) Adopt(ctx context.Context, publisher peer.ID, page *facts.ItemPage) error {
 	if err := r.Logs.CheckPage(page); err != nil {
 		return err
@@ -62,6 +61,7 @@ func adoptItems(page *facts.ItemPage) func(*tx) bool {
 				t.Write(e)
 			}
 		}
+		t.mergeDisplaced()
 		return true
 	}
 }
@@ -137,14 +137,11 @@ func (r *Reader) Replace(ctx context.Context, publisher peer.ID, available segme
 // KillDuplicates kills the items of an addition that are older than one whose name is in replicated. That must have only names that have
 // all of their replicas (rule 4). Two readers can therefore not kill each other's items.
 func (r *Reader) KillDuplicates(ctx context.Context, publisher peer.ID, replicated segment.Lengths) error {
-	if r.Logs.Head(publisher).Queued[rows.Duplicated] == 0 {
-		return nil
-	}
-	var after facts.Position
+	var after facts.AdID
 	return r.inSteps(ctx, "kill the duplicates of", publisher, func(t *tx) bool {
-		page := t.Queue(rows.Duplicated, factlog.Page{After: after, Limit: t.StepSize()})
+		page := t.DuplicatedAfter(after)
 		for _, a := range page {
-			after = a.Position
+			after = a.ID
 			hasSuccessor := false
 			for _, item := range slices.Backward(slices.Clone(a.Items)) {
 				if hasSuccessor {

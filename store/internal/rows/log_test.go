@@ -140,17 +140,18 @@ func FuzzLogRows(f *testing.F) {
 // logKeyOf is the inverse of ParseLogKey.
 func logKeyOf(prefix byte, p LogKeyParts) []byte {
 	return map[byte][]byte{
-		PrefixEntry:   EntryKey(p.Publisher, p.Name),
-		PrefixHead:    LogKey(PrefixHead, p.Publisher),
-		PrefixSegment: SegmentKey(p.Publisher, p.Name.Segment),
-		PrefixAd:      AdKey(p.Publisher, p.Ad),
-		PrefixMembers: ContextRowKey(PrefixMembers, p.Publisher, p.Context),
-		PrefixMember:  MemberKey(p.Publisher, p.Context, p.Class, Member{p.Position, p.Name}),
-		PrefixDirty:   ContextRowKey(PrefixDirty, p.Publisher, p.Context),
-		PrefixQueue:   QueueKey(p.Publisher, p.Queue, p.Position, p.Ad),
-		PrefixUpload:  UploadKey(p.Publisher, p.Ad),
-		PrefixReserve: ReservationKey(p.Publisher, p.Name),
-		PrefixSubject: SubjectKey(p.Publisher, p.Op, p.Context),
+		PrefixEntry:      EntryKey(p.Publisher, p.Name),
+		PrefixHead:       LogKey(PrefixHead, p.Publisher),
+		PrefixSegment:    SegmentKey(p.Publisher, p.Name.Segment),
+		PrefixAd:         AdKey(p.Publisher, p.Ad),
+		PrefixMembers:    ContextRowKey(PrefixMembers, p.Publisher, p.Context),
+		PrefixMember:     MemberKey(p.Publisher, p.Context, p.Class, Member{p.Position, p.Name}),
+		PrefixDirty:      ContextRowKey(PrefixDirty, p.Publisher, p.Context),
+		PrefixQueue:      QueueKey(p.Publisher, p.Queue, p.Position, p.Ad),
+		PrefixUpload:     AdListKey(PrefixUpload, p.Publisher, p.Ad),
+		PrefixDuplicated: AdListKey(PrefixDuplicated, p.Publisher, p.Ad),
+		PrefixReserved:   ReservationKey(p.Publisher, p.Name),
+		PrefixSubject:    SubjectKey(p.Publisher, p.Op, p.Context),
 	}[prefix]
 }
 

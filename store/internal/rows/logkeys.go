@@ -22,17 +22,18 @@ import (
 //	hash10  a facts.AdID or a facts.ContextKey
 //	pos12   a facts.Position, so that older positions sort first: Seen, 8 bytes, and the complement of Below, 4 bytes
 const (
-	PrefixEntry   = 'A' // A pub4 name8                     LogEntry
-	PrefixHead    = 'B' // B pub4                           LogHead
-	PrefixSegment = 'G' // G pub4 seg4                      Segment
-	PrefixAd      = 'J' // J hash10 pub4                    AdIndex
-	PrefixMembers = 'C' // C pub4 hash10                    ContextIndex
-	PrefixMember  = 'M' // M pub4 hash10 class pos12 name8  a member that is not in its ContextIndex; no value
-	PrefixDirty   = 'D' // D pub4 hash10                    a context that needs work; no value
-	PrefixQueue   = 'Q' // Q pub4 queue pos12 hash10        an advertisement that needs work; no value
-	PrefixUpload  = 'U' // U pub4 hash10                    an advertisement with an Upload; no value
-	PrefixSubject = 'F' // F hash10 op pub4                 the LogName of the newest Registered or Extended entry of a subject
-	PrefixReserve = 'I' // I pub4 name8                     Reservation
+	PrefixEntry      = 'A' // A pub4 name8                     LogEntry
+	PrefixHead       = 'B' // B pub4                           LogHead
+	PrefixSegment    = 'G' // G pub4 seg4                      Segment
+	PrefixAd         = 'J' // J hash10 pub4                    AdIndex
+	PrefixMembers    = 'C' // C pub4 hash10                    ContextIndex
+	PrefixMember     = 'M' // M pub4 hash10 class pos12 name8  a member that is not in its ContextIndex; no value
+	PrefixDirty      = 'D' // D pub4 hash10                    a context that needs work; no value
+	PrefixQueue      = 'Q' // Q pub4 queue pos12 hash10        an advertisement that needs work; no value
+	PrefixUpload     = 'U' // U pub4 hash10                    an advertisement with an Upload; no value
+	PrefixDuplicated = 'T' // T pub4 hash10                    an advertisement with several items; no value
+	PrefixSubject    = 'F' // F hash10 op pub4                 the LogName of the newest Registered or Extended entry of a subject
+	PrefixReserved   = 'I' // I pub4 name8                     Reservation
 )
 
 // LogName is a segment.Name in which the segment is replaced by the store's own number for it. Those numbers start at 1 in each log.
@@ -106,7 +107,7 @@ func EntryKey(publisher uint32, name LogName) []byte {
 
 // ReservationKey returns the key of a Reservation row.
 func ReservationKey(publisher uint32, name LogName) []byte {
-	return appendName(LogKey(PrefixReserve, publisher), name)
+	return appendName(LogKey(PrefixReserved, publisher), name)
 }
 
 // AdPrefix returns the prefix of an advertisement's AdIndex rows in all logs.
@@ -119,9 +120,9 @@ func AdKey(publisher uint32, ad facts.AdID) []byte {
 	return binary.BigEndian.AppendUint32(AdPrefix(ad), publisher)
 }
 
-// UploadKey returns the key of the row that lists an advertisement's Upload.
-func UploadKey(publisher uint32, ad facts.AdID) []byte {
-	return append(LogKey(PrefixUpload, publisher), ad[:]...)
+// AdListKey returns an advertisement's key under PrefixUpload or PrefixDuplicated.
+func AdListKey(prefix byte, publisher uint32, ad facts.AdID) []byte {
+	return append(LogKey(prefix, publisher), ad[:]...)
 }
 
 // ContextRowKey returns a context's key under PrefixMembers or PrefixDirty.
@@ -196,9 +197,9 @@ func ParseLogKey(k []byte) (p LogKeyParts, err error) {
 	case PrefixHead, PrefixAd, PrefixSubject:
 	case PrefixSegment:
 		p.Name.Segment = uint32(c.uintPart(4))
-	case PrefixEntry, PrefixReserve:
+	case PrefixEntry, PrefixReserved:
 		p.Name = c.namePart()
-	case PrefixUpload:
+	case PrefixUpload, PrefixDuplicated:
 		c.hash((*[facts.HashBytes]byte)(&p.Ad))
 	case PrefixMembers, PrefixDirty:
 		c.hash((*[facts.HashBytes]byte)(&p.Context))

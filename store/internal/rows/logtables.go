@@ -23,8 +23,6 @@ const (
 	Unread
 	// Unstored has the additions whose multihashes are to be fetched.
 	Unstored
-	// Duplicated has the additions with more than one item.
-	Duplicated
 	// Refused has the rejected advertisements. They need no work until an operator or the policy admits them.
 	Refused
 
