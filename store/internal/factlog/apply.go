@@ -184,7 +184,7 @@ func (t *Tx) applyReset(e *entry) {
 		t.Head.Cancelled = e.Time
 	}
 	if e.Time <= t.Head.Reset {
-		t.replayAfter(t.Head.Reset) // only the advertisements that have been read since can enter a queue
+		t.replayAfter(0) // the newer Reset has kept the waivers, and any of them may have entered a queue since
 		return
 	}
 
