@@ -44,7 +44,11 @@ func (t *tx) mergeDisplaced() {
 
 // mergeRegistration keeps those parts of a displaced registration that come from newer advertisements than the log's.
 func (t *tx) mergeRegistration(loser *facts.Provider) {
-	merged := *t.Registration(loser.ID)
+	current := t.Registration(loser.ID)
+	if t.Failed() {
+		return
+	}
+	merged := *current
 	hasNewerAddrs := !slices.Equal(loser.Addrs, merged.Addrs) && t.prevails(loser.AddrsFrom, merged.AddrsFrom)
 	if hasNewerAddrs {
 		merged.Addrs, merged.AddrsFrom = loser.Addrs, loser.AddrsFrom
@@ -60,6 +64,9 @@ func (t *tx) mergeRegistration(loser *facts.Provider) {
 
 func (t *tx) mergeExtension(loser *facts.Extension) {
 	current := t.Extension(loser.Provider, loser.ContextID)
+	if t.Failed() {
+		return
+	}
 	differs := loser.Override != current.Override || !reflect.DeepEqual(loser.Providers, current.Providers)
 	if differs && t.prevails(loser.From, current.From) {
 		t.Write(facts.Entry{Op: facts.Extended, Extension: loser})

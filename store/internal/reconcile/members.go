@@ -118,6 +118,9 @@ func (r *Reader) Replace(ctx context.Context, publisher peer.ID, available segme
 			for _, e := range live {
 				last = e.Name.N
 				a := t.Ad(e.Ad)
+				if t.Failed() {
+					return true
+				}
 				if newest := a.Items[len(a.Items)-1]; newest.Name == e.Name && newest.Record == 0 {
 					a.Replace()
 				}
