@@ -198,7 +198,9 @@ func (t *Tx) checkEntry(name rows.LogName) {
 	t.require(e.StandIn || t.Head.IsShedding || name.N <= s.Length && e.Time <= s.LastTime, "the entry is beyond the end of its segment")
 	t.require(!e.IsCopied || e.Record != 0 || t.isVoid(s.ID), "the store does not have the copied item")
 	t.require(!t.Head.IsHolder || t.Head.IsShedding || e.IsCopied || isSubject(e.Op), "a holder does not need the entry")
-	if e.Record != 0 {
+	// A copy omits the items that its source knows to be killed, possibly before this log does. Every copy sets the head's clock.
+	mayHaveCopied := t.Head.Clock != 0
+	if e.IsItem() && name.N <= s.Have && !mayHaveCopied || e.Record != 0 {
 		found, err := records.HasItem(t.reader, e.Record)
 		t.Fail(err)
 		t.require(found && e.IsItem(), "the store promises the item, but no record has it")
