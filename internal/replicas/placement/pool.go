@@ -29,7 +29,7 @@ type Member struct {
 	Zone string // if it is empty, the member is a zone of its own
 	// Room is the number of further bytes that the member accepts, which is 0 while it is frozen.
 	Room uint64
-	// IsDown is true if the member does not respond. Its last reports still count as replicas, so that a restart causes no copies.
+	// IsDown is true if the member does not respond. The planner relies on its last reports, so that a restart causes no copies.
 	IsDown bool
 	// IsDraining is true if everything is to move to other members.
 	IsDraining bool
@@ -56,7 +56,7 @@ func (m *Member) accepts(bytes uint64) bool {
 	return !m.IsDown && !m.IsDraining && m.Room > 0 && m.Room >= bytes
 }
 
-// quorum is what a set of members must be to count as all replicas of something.
+// quorum is the number of members, and of distinct zones among them, that must keep a log or a segment.
 type quorum struct{ members, zones int }
 
 // quorum requires different zones as far as the pool has them.

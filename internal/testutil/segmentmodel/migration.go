@@ -13,7 +13,7 @@ import (
 //  2. A migrated item's position is that of the newest read advertisement that it is known to contain. Until there is one, only the
 //     removals of walks that started after the last write follow it.
 //  3. Walks end at the floor, which is the part of the chain that all stores have completed. The reader reads everything above it
-//     again, from the head. It does not resume at the old cursors and pending advertisements, because the log would then lack the
+//     again, from the head. It does not resume at the old cursors and pending advertisements, because the log would then miss the
 //     removals that the store has applied above them.
 //  4. The floor applies only while the conversion accounts for all content below it; see floorOf.
 //  5. A conversion is written at the time of the last write, so a later expiry, Reset or description overrides it.
@@ -69,7 +69,7 @@ type Migration struct {
 }
 
 // Convert turns old stores into the disks of the given empty machines, one for each store. It needs no publisher, and moves no
-// content. A late store, or a snapshot, is converted by itself. All entries have the same time, so they travel together.
+// content. A late store, or a snapshot, is converted separately. All entries have the same time, so they travel together.
 func Convert(stores []OldStore, machines []*Machine) {
 	at := slices.MaxFunc(stores, func(a, b OldStore) int { return cmp.Compare(a.LastWrite, b.LastWrite) }).LastWrite
 	if broken == "born at the last write" {

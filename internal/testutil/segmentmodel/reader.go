@@ -56,7 +56,7 @@ func (m *Machine) unstored(c Chain, p Publisher) []Entry {
 
 // duplicates finds the items that another item replaces. A duplicate yields only to a newer item, so two readers cannot kill
 // each other's items, and only once that item has all of its replicas. A migrated item never yields, because it may have
-// further content, and so it counts as newer than any other.
+// further content, and so it is treated as newer than any other.
 func (c Chain) duplicates(members []*Machine, replicas int) (work []Entry) {
 	all := names(c.Items)
 	for _, name := range all {

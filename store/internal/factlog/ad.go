@@ -211,7 +211,7 @@ func (a *Ad) wantedPlaces() (places []place) {
 }
 
 // positionOfItem returns the position of one of the advertisement's items. The advertisement can be unread, after an adoption or a Reset.
-// A removal then follows the item only if its walk began later than the item's own, because it would otherwise have passed the item first.
+// A removal then follows the item only if its walk started after the item's own, because it would otherwise have passed the item first.
 func (a *Ad) positionOfItem(item *entry) facts.Position {
 	if a.Read {
 		return a.Position

@@ -230,7 +230,7 @@ func (t *Tx) checkAd(id facts.AdID) {
 	for _, p := range a.places {
 		members := t.Context(p.context).row.Classes[p.class]
 		isEnd := p.member == members.First || p.member == members.Last
-		t.require(isEnd || t.has(rows.MemberKey(t.log.number, p.context, p.class, p.member)), "the context lacks the advertisement")
+		t.require(isEnd || t.has(rows.MemberKey(t.log.number, p.context, p.class, p.member)), "the context does not list it")
 	}
 	isInList := func(prefix byte) bool { return t.has(rows.AdListKey(prefix, t.log.number, id)) }
 	t.require(!a.hadUpload || isInList(rows.PrefixUpload), "the advertisement is not in the list of uploads")
@@ -239,7 +239,7 @@ func (t *Tx) checkAd(id facts.AdID) {
 		return // the rest is derived again when the advertisement is loaded
 	}
 	if q := a.queued; q.queue != rows.NotQueued {
-		t.require(t.has(rows.QueueKey(t.log.number, q.queue, q.position, id)), "the queue lacks the advertisement")
+		t.require(t.has(rows.QueueKey(t.log.number, q.queue, q.position, id)), "the advertisement is not in its queue")
 	}
 	isInItsQueue := a.row.Queue == a.neededWork(false) || a.row.Queue == a.neededWork(true)
 	t.require(isInItsQueue || t.log.needsUpkeep(), "the advertisement is in the wrong queue")

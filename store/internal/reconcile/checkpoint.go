@@ -53,7 +53,7 @@ func (t *tx) setCheckpoint(ad cid.Cid, at facts.Position) {
 }
 
 // correctHeight replaces an estimated height once no gap is open. The checkpoint must be the newest head. A converted log keeps the height
-// of the old store, because its own count may not have the inherited part.
+// of the old store, because its own count may omit the inherited part.
 func (t *tx) correctHeight() {
 	if reading := &t.Head.Reading; t.Head.Queued[rows.Unread] == 0 && !t.Head.IsConverted {
 		reading.Height = reading.InheritedHeight + t.Head.Ads

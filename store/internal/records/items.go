@@ -63,7 +63,7 @@ func DropItem(t *state.Tx, publisher peer.ID, id uint64) error {
 		}
 		var found bool
 		if gen, found, err = itemGeneration(t, recID, pub, id); err != nil || !found {
-			return errors.Join(err, fmt.Errorf("record %d lacks the item with the ID %d: %w", recID, id, rows.ErrCorrupt))
+			return errors.Join(err, fmt.Errorf("record %d has no item with the ID %d: %w", recID, id, rows.ErrCorrupt))
 		}
 	}
 	if err := endGeneration(t, recID, &rec, gen); err != nil {
