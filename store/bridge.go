@@ -212,10 +212,10 @@ func (s *Store) RetirePublisher(
 }
 
 func (s *Store) awaitDeletion(publisher peer.ID) error {
-	if s.bridge == nil || !s.Reader.Logs.Head(publisher).Purging {
+	if s.bridge == nil {
 		return nil
 	}
-	return s.Reader.Forget(context.Background(), publisher)
+	return s.Reader.AwaitPurge(context.Background(), publisher)
 }
 
 func (s *Store) refresh() error {

@@ -137,10 +137,12 @@ func (b *Bridge) IsRetrying(publisher peer.ID) bool {
 }
 
 // Forget implements state.Logs.
-func (b *Bridge) Forget(t *state.Tx, publisher peer.ID) error {
+func (b *Bridge) Forget(t *state.Tx, publisher peer.ID, hasExpired bool) error {
 	t.ChangeProgress(publisher).Multihashes = 0 // the log deletes all of its content, so nothing has to look for any
 	return b.reader.Logs.UpdateIn(t, publisher, func(logTx *factlog.Tx) error {
-		if logTx.Head.LastSegment > 0 {
+		if !hasExpired {
+			logTx.Release()
+		} else if logTx.Head.LastSegment > 0 {
 			logTx.Forget(logTx.Tick())
 		}
 		return nil

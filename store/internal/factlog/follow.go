@@ -15,20 +15,47 @@ import (
 // EntriesBeyond returns the first entries of a publisher's log that are not among the given names, at most limit of them. They are in
 // the order of their times, so a log that gets a prefix of them still has all that the writer of each of its entries knew.
 //
-// It returns only durable entries. Their numbers skip those of obsolete entries. If the last entry of a segment is obsolete, an entry with
-// the op facts.Obsolete takes its place, so that the recipient learns the segment's length.
-func (c *Store) EntriesBeyond(publisher peer.ID, have segment.Lengths, limit int) (entries []facts.Entry, err error) {
-	err = c.ViewDurable(publisher, func(t *Tx) {
-		for _, number := range t.segmentNumbers() {
-			entries = append(entries, t.tail(number, have, limit)...)
-			slices.SortFunc(entries, func(a, b facts.Entry) int { return a.Compare(&b) })
-			entries = entries[:min(limit, len(entries))]
+// It omits the segments that were born until forgotten. The numbers of the entries skip those of obsolete ones. If the last entry of a
+// segment is obsolete, an entry with the op facts.Obsolete takes its place, so that the recipient learns the segment's length.
+func (t *Tx) EntriesBeyond(have segment.Lengths, forgotten segment.Time, limit int) (entries []facts.Entry) {
+	for _, number := range t.segmentNumbers() {
+		if t.segment(number).ID.Born <= forgotten {
+			continue
 		}
-	})
-	if err != nil {
+		entries = append(entries, t.tail(number, have, limit)...)
+		slices.SortFunc(entries, func(a, b facts.Entry) int { return a.Compare(&b) })
+		entries = entries[:min(limit, len(entries))]
+	}
+	return entries
+}
+
+// EntriesBeyond is like the method of Tx, for the durable state.
+func (c *Store) EntriesBeyond(publisher peer.ID, have segment.Lengths, limit int) (entries []facts.Entry, err error) {
+	if err := c.ViewDurable(publisher, func(t *Tx) { entries = t.EntriesBeyond(have, 0, limit) }); err != nil {
 		return nil, err
 	}
 	return entries, nil
+}
+
+// HasApplied reports whether the store has received all of the given names, apart from void ones.
+func (t *Tx) HasApplied(names segment.Lengths) bool {
+	for id, n := range names {
+		if !t.isVoid(id) && applied(t.segment(t.knownNumber(id))) < n {
+			return false
+		}
+	}
+	return true
+}
+
+// HasOnly reports whether the store has received no more than the given names and entries.
+func (t *Tx) HasOnly(names segment.Lengths, entries []facts.Entry) bool {
+	for _, s := range t.liveSegments() {
+		isLast := func(e facts.Entry) bool { return e.Name == segment.Name{Segment: s.ID, N: applied(s)} }
+		if applied(s) > names[s.ID] && !slices.ContainsFunc(entries, isLast) {
+			return false
+		}
+	}
+	return true
 }
 
 // tail returns the first entries of a segment that are not among the given names: all of them, or at least limit.
@@ -71,10 +98,8 @@ func (t *Tx) Follow(have segment.Lengths, entries []facts.Entry) error {
 	if t.Head.Purging {
 		return ErrBusy
 	}
-	for id, n := range have {
-		if !t.isVoid(id) && applied(t.segment(t.knownNumber(id))) < n {
-			return fmt.Errorf("the store needs earlier entries of segment %s: %w", id, engine.ErrConflict)
-		}
+	if !t.HasApplied(have) {
+		return fmt.Errorf("the store needs earlier entries: %w", engine.ErrConflict)
 	}
 	for i := range entries {
 		e := entries[i]

@@ -10,7 +10,7 @@ import (
 // Report returns what the store has of a publisher's log, and would still have after a power loss.
 func (c *Store) Report(publisher peer.ID) (report segment.Report, err error) {
 	err = c.viewDurable(publisher, func(t *Tx) {
-		report = segment.Report{Role: roleOf(&t.Head), Forgotten: t.Head.Forgotten, Segments: make(map[segment.ID]segment.Holding)}
+		report = segment.Report{Role: roleOf(&t.Head), Forgotten: t.Head.Voided(), Segments: make(map[segment.ID]segment.Holding)}
 		for _, s := range t.liveSegments() {
 			if holding := holdingOf(s); holding != (segment.Holding{}) {
 				report.Segments[s.ID] = holding

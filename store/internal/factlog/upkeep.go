@@ -43,6 +43,14 @@ func (t *Tx) Forget(until segment.Time) {
 	}
 }
 
+// Release deletes the log and all items like Forget, but concerns only this store. It can get the same segments again afterwards.
+func (t *Tx) Release() {
+	if t.Head.Purging || len(t.segmentNumbers()) > 0 {
+		t.Forget(t.Tick())
+		t.Head.IsReleased = true
+	}
+}
+
 // IsBehind reports whether the tables do not reflect all entries yet. The reader must then call CatchUp instead of acting on them.
 func (t *Tx) IsBehind() bool { return t.NeedsUpkeep() && t.log.isBehind() }
 
@@ -132,6 +140,9 @@ func (t *Tx) purge() {
 			t.changeSegment(number).Followed = 0 // the purge has deleted what a holder knew about the descriptions
 			t.Head.Reading.NeedsReset = !t.Head.IsHolder
 		}
+	}
+	if t.Head.IsReleased {
+		t.Head.Forgotten, t.Head.IsReleased = 0, false
 	}
 	t.Rows.After(t.store.s.Reclaims.Soon)
 }

@@ -207,7 +207,7 @@ func benchRows(b *testing.B, w workload, isLive bool) {
 	for more := true; more; {
 		entries, err := reader.Logs.EntriesBeyond(benchPeer, owner.Logs.Lengths(benchPeer), walkBatch)
 		storetest.Must(b, err)
-		_, err = owner.Follow(benchPeer, nil, entries)
+		_, err = owner.Follow(benchPeer, nil, entries, nil)
 		storetest.Must(b, err)
 		more = len(entries) > 0
 	}

@@ -11,20 +11,40 @@ import (
 	"github.com/signpost-index/signpost/store/internal/engine"
 	"github.com/signpost-index/signpost/store/internal/factlog"
 	"github.com/signpost-index/signpost/store/internal/rows"
+	"github.com/signpost-index/signpost/store/internal/state"
 )
 
 // Follow takes the entries of another owner; see factlog.Tx.Follow. It leaves the work that follows from them to the reader, with one
 // exception. Of two concurrent entries about a provider, the later one wins, although it may come from an older advertisement. Only an
 // owner that receives both can notice that, because the loser is then deleted. That owner writes the right value again.
-func (r *Reader) Follow(publisher peer.ID, have segment.Lengths, entries []facts.Entry) (engine.Seq, error) {
-	return r.Logs.Update("follow the log of", publisher, func(logTx *factlog.Tx) error {
-		t := &tx{Tx: logTx, r: r}
-		if err := t.Follow(have, entries); err != nil {
-			return err
+//
+// progress is that of the sender, and may be nil. The store takes it unless it has entries that the sender does not.
+func (r *Reader) Follow(publisher peer.ID, have segment.Lengths, entries []facts.Entry, progress *facts.Progress) (engine.Seq, error) {
+	if err := rows.CheckPeer("publisher", publisher); err != nil {
+		return 0, err
+	}
+	return r.s.ChangeSeq("follow the log of", publisher, func(st *state.Tx) error {
+		t := &tx{r: r}
+		err := r.Logs.UpdateIn(st, publisher, func(logTx *factlog.Tx) error {
+			t.Tx = logTx
+			return t.follow(have, entries, progress)
+		})
+		if err == nil && r.Changed != nil {
+			r.Changed(st, publisher, &t.Head, t.added)
 		}
-		t.mergeDisplaced()
-		return nil
+		return err
 	})
+}
+
+func (t *tx) follow(have segment.Lengths, entries []facts.Entry, progress *facts.Progress) error {
+	if err := t.Follow(have, entries); err != nil {
+		return err
+	}
+	t.mergeDisplaced()
+	if progress == nil || !t.HasOnly(have, entries) {
+		return nil
+	}
+	return t.Head.Reading.SetProgress(*progress)
 }
 
 // mergeDisplaced writes those values again that have lost to the values of older advertisements.

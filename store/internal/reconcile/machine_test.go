@@ -190,7 +190,7 @@ func (m *machine) follow(c *chain, source *machine, limit int) int {
 	have := m.Logs.Lengths(c.publisher)
 	entries, err := source.Logs.EntriesBeyond(c.publisher, have, limit)
 	m.must(err)
-	_, err = m.Follow(c.publisher, have, entries)
+	_, err = m.Follow(c.publisher, have, entries, nil)
 	m.must(err)
 	m.catchUp(c)
 	if len(entries) > 0 {

@@ -54,7 +54,7 @@ func TestRemovalReachesAHolderAfterItsKillIsLost(t *testing.T) {
 		entries, err := lost.Logs.EntriesBeyond(c.publisher, nil, 100)
 		lost.must(err)
 		kill := slices.IndexFunc(entries, func(e facts.Entry) bool { return e.Op == facts.Killed })
-		_, err = owner.Follow(c.publisher, nil, entries[:kill])
+		_, err = owner.Follow(c.publisher, nil, entries[:kill], nil)
 		owner.must(err)
 
 		p.nodes, p.destroyed = p.nodes[1:], 1

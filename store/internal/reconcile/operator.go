@@ -178,6 +178,14 @@ func (r *Reader) Forget(ctx context.Context, publisher peer.ID) error {
 		}
 		return nil
 	})
+	if err != nil {
+		return err
+	}
+	return r.AwaitPurge(ctx, publisher)
+}
+
+// AwaitPurge finishes deleting the void part of a publisher's log.
+func (r *Reader) AwaitPurge(ctx context.Context, publisher peer.ID) (err error) {
 	for err == nil && r.Logs.Head(publisher).Purging {
 		_, err = r.Logs.Update("delete the log of", publisher, func(t *factlog.Tx) error {
 			t.CatchUp()

@@ -306,7 +306,7 @@ func (p *pool) requestEntries(n, owner *node, c *chain, limit int) (apply func()
 		if !slices.Contains(n.Logs.Publishers(), c.publisher) {
 			return // a failure has undone the first write
 		}
-		_, err := n.Follow(c.publisher, have, entries)
+		_, err := n.Follow(c.publisher, have, entries, nil)
 		p.log(n, "follow %s to %s: %v", string(owner.id), entries[len(entries)-1].Name, err)
 		n.tolerate(err, factlog.ErrBusy, engine.ErrConflict)
 	}

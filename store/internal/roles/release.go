@@ -24,7 +24,7 @@ func (c *Store) Release(publisher peer.ID, providers []peer.ID, gone func(peer.I
 			return engine.ErrStop
 		}
 		// No sync will handle a pending announce, and its row would prevent the purge of the publisher's other rows.
-		return errors.Join(release(t, publisher, providers, gone), chains.DeleteAnnounced(t, publisher))
+		return errors.Join(release(t, publisher, providers, gone, false), chains.DeleteAnnounced(t, publisher))
 	})
 	return known && err == nil, err
 }
@@ -36,7 +36,7 @@ func (c Fills) RestartChain(publisher peer.ID, at time.Time) error {
 		if t.Publisher(publisher).Assignment.Role != rows.RoleOwner {
 			return engine.ErrNotFound
 		}
-		if err := release(t, publisher, nil, nil); err != nil {
+		if err := release(t, publisher, nil, nil, false); err != nil {
 			return err
 		}
 		return open(t, publisher, at)
@@ -46,10 +46,10 @@ func (c Fills) RestartChain(publisher peer.ID, at time.Time) error {
 // release ends the store's role for a publisher, and resets the publisher's progress. It removes each of the given providers, but only if
 // isGone returns true for all of that provider's publishers. It also requests reprocessing of the publishers that depend on the released
 // content.
-func release(t *state.Tx, publisher peer.ID, providers []peer.ID, isGone func(peer.ID) bool) error {
+func release(t *state.Tx, publisher peer.ID, providers []peer.ID, isGone func(peer.ID) bool, hasExpired bool) error {
 	if logs := t.State.Logs; logs != nil {
 		providers = nil // the log deletes exactly its own content
-		if err := logs.Forget(t, publisher); err != nil {
+		if err := logs.Forget(t, publisher, hasExpired); err != nil {
 			return err
 		}
 	}
@@ -98,7 +98,7 @@ func (c *Store) RetirePublisher(
 		if addrs := t.Publisher(publisher).Info.Addrs; len(addrs) > 0 {
 			st.Addrs = addrs
 		}
-		return errors.Join(release(t, publisher, providers, gone), chains.DeleteAnnounced(t, publisher),
+		return errors.Join(release(t, publisher, providers, gone, true), chains.DeleteAnnounced(t, publisher),
 			t.SetInfo(publisher, rows.Publisher{}), t.Put(publisher, &st))
 	})
 	return st, done && err == nil, err

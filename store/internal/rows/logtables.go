@@ -37,6 +37,8 @@ type LogHead struct {
 	Forgotten segment.Time
 	Purging   bool
 	Purged    LogName
+	// IsReleased is true if Forgotten only serves to delete this store's rows. It is then not reported, and ends with the purge.
+	IsReleased bool
 
 	// IsHolder is true if the store keeps no log, but only some of the publisher's items. IsShedding is true until it has deleted the rows
 	// that it does not need for those, which continues after the entry Purged.
@@ -60,6 +62,14 @@ type LogHead struct {
 	Ads         uint64            // the number of advertisements that have been read since the last Reset
 
 	Reading Reading
+}
+
+// Voided returns the time until which the whole pool has forgotten the publisher's segments.
+func (w LogHead) Voided() segment.Time {
+	if w.IsReleased {
+		return 0
+	}
+	return w.Forgotten
 }
 
 // Reading is how far this store has come as the reader of a chain. Unlike the rest of LogHead, it is not derived from entries.
@@ -93,6 +103,27 @@ type Reading struct {
 	Abandoned [4]Interval
 }
 
+// Progress returns the fields that other members get.
+func (w *Reading) Progress() facts.Progress {
+	return facts.Progress{
+		Newest: w.Newest, Checkpoint: w.Checkpoint, CheckpointTime: w.CheckpointTime,
+		Height: w.Height, InheritedHeight: w.InheritedHeight, NeedsHead: w.NeedsHead, IsPartial: w.IsPartial,
+	}
+}
+
+// SetProgress is the inverse of Progress. It returns ErrInvalid if a CID does not fit in a row.
+func (w *Reading) SetProgress(p facts.Progress) error {
+	for _, ad := range []cid.Cid{p.Newest, p.Checkpoint} {
+		if ad.Defined() && CheckCID("advertisement", ad) != nil {
+			return CheckCID("advertisement", ad)
+		}
+	}
+	w.Newest, w.Checkpoint, w.CheckpointTime = p.Newest, p.Checkpoint, p.CheckpointTime
+	w.Height, w.InheritedHeight, w.NeedsHead, w.IsPartial = p.Height, p.InheritedHeight, p.NeedsHead, p.IsPartial
+	w.Awaited = facts.AdID{}
+	return nil
+}
+
 // Interval is the positions above After, up to and including Last. The zero value is empty.
 type Interval struct{ After, Last facts.Position }
 
@@ -116,7 +147,7 @@ func (w *Reading) fields(c *codec) {
 }
 
 func (w *LogHead) fields(c *codec) {
-	c.flags(&w.Purging, &w.Refill, &w.IsConverted, &w.HasSynthetic, &w.IsHolder, &w.IsShedding, &w.IsLeaving)
+	c.flags(&w.Purging, &w.Refill, &w.IsConverted, &w.HasSynthetic, &w.IsHolder, &w.IsShedding, &w.IsLeaving, &w.IsReleased)
 	c.clock(&w.Clock, 0)
 	c.clock(&w.Forgotten, 0)
 	w.Purged.fields(c)

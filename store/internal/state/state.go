@@ -86,8 +86,8 @@ type Logs interface {
 	IsPartial(publisher peer.ID) bool
 	// IsRetrying reports whether advertisements at or below the publisher's checkpoint are waiting to be fetched again.
 	IsRetrying(publisher peer.ID) bool
-	// Forget starts deleting the publisher's log and its content.
-	Forget(t *Tx, publisher peer.ID) error
+	// Forget starts deleting the publisher's log and its content. If hasExpired is true, that also voids the other members' replicas.
+	Forget(t *Tx, publisher peer.ID, hasExpired bool) error
 	// Delete deletes what Forget has left, and reports whether the publisher then has no log.
 	Delete(t *Tx, publisher peer.ID) (bool, error)
 }
