@@ -55,6 +55,12 @@ func (l *lane) loadEntries(ctx context.Context, jobs []job) {
 
 // storeAddition fetches the entries of an addition, and makes them an item. It returns the number of multihashes read.
 func (l *lane) storeAddition(ctx context.Context, j job) (verdict store.Verdict, mhs int, err error) {
+	if spool := l.i.reader.Spool; spool.IsAhead(l.publisher) { // the other owners have yet to receive too many items
+		l.releaseCPU()
+		if err := spool.Await(ctx, l.publisher); err != nil {
+			return 0, 0, err
+		}
+	}
 	if err := l.acquireCPU(ctx); err != nil {
 		return 0, 0, err
 	}

@@ -16,7 +16,7 @@ import (
 // Prefixes lists the kinds of row that a Checker checks.
 var Prefixes = []byte{
 	rows.PrefixEntry, rows.PrefixHead, rows.PrefixSegment, rows.PrefixAd, rows.PrefixMembers, rows.PrefixMember, rows.PrefixDirty,
-	rows.PrefixQueue, rows.PrefixUpload, rows.PrefixDuplicated, rows.PrefixSubject, rows.PrefixReserved,
+	rows.PrefixQueue, rows.PrefixUpload, rows.PrefixDuplicated, rows.PrefixSubject, rows.PrefixReserved, rows.PrefixArrival,
 }
 
 // checkChanges makes the transaction fail if it would write rows that violate an invariant.
@@ -82,7 +82,10 @@ func NewChecker(s *state.State, snapshot engine.Reader) *Checker {
 }
 
 // CheckRow returns an error if a row with one of the Prefixes is malformed, or disagrees with the rows that it refers to.
-func (c *Checker) CheckRow(k, _ []byte) error {
+func (c *Checker) CheckRow(k, v []byte) error {
+	if k[0] == rows.PrefixArrival {
+		return checkArrival(c.reader, k, v)
+	}
 	key, err := rows.ParseLogKey(k)
 	if err != nil {
 		return err

@@ -24,7 +24,8 @@
 //	uploads     the advertisements whose postings are incomplete                        commit.go
 //	duplicates  the advertisements that have several items                              lookup.go
 //
-// The rows of a copy are separate from these: each item has a reservation while its postings arrive (incoming.go).
+// The rows of a copy are separate from these: each item has a reservation while its postings arrive (incoming.go). The items of the
+// stream share one row for that time (arrival.go).
 //
 // The state of an advertisement is the fold of its few entries. Its place in its context and in a queue is a function of that state. A
 // transaction loads what it touches, computes those places again, and writes the differences when it ends (commit.go).
@@ -35,6 +36,7 @@
 //	report.go    what the store promises
 //	holder.go    a store that has items, but no log
 //	outgoing.go  the source's side of a copy; incoming.go has the target's
+//	runs.go      the sender's side of the stream of new items; arrival.go has the follower's
 //	drop.go      withdrawing and deleting segments or the log
 //
 // # Staying small

@@ -202,10 +202,15 @@ func (t *Tx) showReserved(number uint32, reserved LocalItem, page *facts.ItemPag
 		e = t.putEntry(name, rows.LogEntry{Entry: item.Stored, StandIn: true, IsCopied: true})
 		t.Head.IsConverted = t.Head.IsConverted || e.Migrated
 	}
-	e.Record = reserved.Record
+	t.addPostings(e, reserved.Record, item)
+}
+
+// addPostings makes lookups find an item of another member, whose postings the store has under the given record ID.
+func (t *Tx) addPostings(e *entry, record uint64, item *facts.Item) {
+	e.Record = record
 	t.list(e)
-	s := t.changeSegment(number)
-	s.Local.Add(name.N)
+	s := t.changeSegment(e.local.Segment)
+	s.Local.Add(e.local.N)
 	s.Multihashes += e.Multihashes
 
 	body := item.Body

@@ -103,8 +103,12 @@ func (c *Store) CheckPage(page *facts.ItemPage) error {
 			return fmt.Errorf("item %s: %w", e.Name, err)
 		}
 	}
-	for i := range page.Subjects {
-		e := &page.Subjects[i]
+	return checkSubjects(page.Subjects)
+}
+
+func checkSubjects(subjects []facts.Entry) error {
+	for i := range subjects {
+		e := &subjects[i]
 		if !isSubject(e.Op) {
 			return fmt.Errorf("entry %s has no subject: %w", e.Name, rows.ErrInvalid)
 		}

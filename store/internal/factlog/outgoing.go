@@ -52,7 +52,7 @@ func (c *Store) ItemsAfter(publisher peer.ID, id segment.ID, after uint32) (page
 		}
 		var items []*entry
 		items, page.Through, page.Have = t.localItemsAfter(id, after)
-		page.Applied, page.Clock = lengthsOf(t.liveSegments()), t.clock
+		page.Applied, page.Clock = LengthsOf(t.liveSegments()), t.clock
 		isListed := make(map[string]bool)
 		for _, e := range items {
 			item := t.exportItem(e)

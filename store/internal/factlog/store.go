@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/libp2p/go-libp2p/core/peer"
@@ -33,6 +34,10 @@ type Store struct {
 	// These maps and their values are written with both the transaction lock and the view lock held, so either suffices to read them.
 	logs   map[peer.ID]*log
 	behind map[peer.ID]bool // the logs that need upkeep
+	// interrupted has the arrivals that were unfinished when the databases were opened. It is guarded like the maps.
+	interrupted []Arrival
+
+	segmentBytes atomic.Uint64 // see SetSegmentBytes
 
 	encoder rows.Encoder // guarded by the transaction lock
 }
@@ -103,7 +108,12 @@ func (c *Store) Load() error {
 	if err != nil {
 		return fmt.Errorf("load the publishers' logs: %w", err)
 	}
+	interrupted, err := loadArrivals(c.s.Rows)
+	if err != nil {
+		return fmt.Errorf("load the reserved record IDs: %w", err)
+	}
 	return c.s.WriteView(func() error {
+		c.interrupted = interrupted
 		c.logs, c.behind = logs, make(map[peer.ID]bool)
 		for publisher, l := range logs {
 			if l.needsUpkeep() {
@@ -203,9 +213,10 @@ func (c *Store) Segment(publisher peer.ID, id segment.ID) (s rows.Segment) {
 }
 
 // Lengths returns the names that an owner's log has, or that a holder has applied.
-func (c *Store) Lengths(publisher peer.ID) segment.Lengths { return lengthsOf(c.Segments(publisher)) }
+func (c *Store) Lengths(publisher peer.ID) segment.Lengths { return LengthsOf(c.Segments(publisher)) }
 
-func lengthsOf(segments []rows.Segment) segment.Lengths {
+// LengthsOf is like Lengths, for a result of Segments.
+func LengthsOf(segments []rows.Segment) segment.Lengths {
 	lengths := make(segment.Lengths)
 	for _, s := range segments {
 		if n := applied(s); n > 0 {

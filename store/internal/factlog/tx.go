@@ -121,15 +121,15 @@ func (t *Tx) Observe(clock segment.Time) {
 func (t *Tx) Write(e facts.Entry) { t.WriteItem(e, 0) }
 
 // WriteItem is like Write, for a Stored entry whose postings this store has under the given record ID. The caller must add them to their
-// record.
-func (t *Tx) WriteItem(e facts.Entry, record uint64) {
+// record. It returns the item's name.
+func (t *Tx) WriteItem(e facts.Entry, record uint64) segment.Name {
 	if t.Head.Purging {
 		t.Fail(ErrBusy)
-		return
+		return segment.Name{}
 	}
 	if !t.MayWrite() {
 		t.Fail(ErrNotOwner)
-		return
+		return segment.Name{}
 	}
 	t.clock = max(t.clock, e.Position.Seen)
 	if t.open == 0 || t.isFull(t.segment(t.open)) {
@@ -143,11 +143,13 @@ func (t *Tx) WriteItem(e facts.Entry, record uint64) {
 		s.Multihashes += e.Multihashes
 	}
 	t.append(t.open, rows.LogEntry{Entry: e, Record: record})
+	return e.Name
 }
 
 func (t *Tx) isFull(s rows.Segment) bool {
 	bytes := uint64(s.Length)*entryBytes + s.Multihashes*postingBytes
-	return bytes >= cmp.Or(t.store.s.Config.SegmentBytes, defaultSegmentBytes) || s.Length == math.MaxUint32
+	limit := cmp.Or(t.store.s.Config.SegmentBytes, t.store.segmentBytes.Load(), defaultSegmentBytes)
+	return bytes >= limit || s.Length == math.MaxUint32
 }
 
 // Seal ends the open segment, so that the next entry starts a new one.

@@ -160,6 +160,9 @@ func (t *Tx) dropAd(id facts.AdID) {
 
 // upkeep runs until no log is behind. It takes one step for each in turn, so that a large log does not delay the others.
 func (c *Store) upkeep(ctx context.Context) error {
+	if err := c.DiscardInterrupted(); err != nil {
+		return err
+	}
 	for ctx.Err() == nil {
 		var behind []peer.ID
 		c.s.ReadView(func() { behind = slices.Collect(maps.Keys(c.behind)) })

@@ -48,6 +48,14 @@ func HashBytes(hs []Hash) []byte {
 	return unsafe.Slice(&hs[0][0], len(hs)*len(hs[0]))
 }
 
+// HashesOf is the inverse of HashBytes. It ignores an incomplete hash at the end.
+func HashesOf(b []byte) []Hash {
+	if len(b) < len(Hash{}) {
+		return nil
+	}
+	return unsafe.Slice((*Hash)(b), len(b)/len(Hash{}))
+}
+
 // fingerprint returns a value that identifies the secret without revealing it.
 func (s *Secret) fingerprint() uint64 {
 	a, b := keyset.Hash128(binary.LittleEndian.Uint64(s[:8]), binary.LittleEndian.Uint64(s[8:]), []byte("signpost postings fingerprint"))

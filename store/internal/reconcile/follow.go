@@ -20,6 +20,14 @@ import (
 //
 // progress is that of the sender, and may be nil. The store takes it unless it has entries that the sender does not.
 func (r *Reader) Follow(publisher peer.ID, have segment.Lengths, entries []facts.Entry, progress *facts.Progress) (engine.Seq, error) {
+	return r.FollowWithItems(publisher, have, entries, progress, &factlog.Delivery{})
+}
+
+// FollowWithItems is like Follow, and shows the items of a delivery in the same transaction; see factlog.Tx.Receive. If it fails, the
+// caller must discard the delivery's arrival.
+func (r *Reader) FollowWithItems(
+	publisher peer.ID, have segment.Lengths, entries []facts.Entry, progress *facts.Progress, delivery *factlog.Delivery,
+) (engine.Seq, error) {
 	if err := rows.CheckPeer("publisher", publisher); err != nil {
 		return 0, err
 	}
@@ -27,7 +35,7 @@ func (r *Reader) Follow(publisher peer.ID, have segment.Lengths, entries []facts
 		t := &tx{r: r}
 		err := r.Logs.UpdateIn(st, publisher, func(logTx *factlog.Tx) error {
 			t.Tx = logTx
-			return t.follow(have, entries, progress)
+			return t.follow(have, entries, progress, delivery)
 		})
 		if err == nil && r.Changed != nil {
 			r.Changed(st, publisher, &t.Head, t.added)
@@ -36,10 +44,11 @@ func (r *Reader) Follow(publisher peer.ID, have segment.Lengths, entries []facts
 	})
 }
 
-func (t *tx) follow(have segment.Lengths, entries []facts.Entry, progress *facts.Progress) error {
+func (t *tx) follow(have segment.Lengths, entries []facts.Entry, progress *facts.Progress, delivery *factlog.Delivery) error {
 	if err := t.Follow(have, entries); err != nil {
 		return err
 	}
+	t.added += t.Receive(delivery)
 	t.mergeDisplaced()
 	if progress == nil || !t.HasOnly(have, entries) {
 		return nil

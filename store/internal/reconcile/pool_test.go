@@ -40,6 +40,7 @@ type pool struct {
 
 	steps      []placement.Step    // those that have been planned, and may still be delivered
 	readers    map[peer.ID]peer.ID // as in the latest plan
+	streams    bool                // the members may send items with their entries
 	isSettling bool
 	isCopying  bool
 	knowledge
@@ -49,6 +50,7 @@ type pool struct {
 type node struct {
 	*machine
 	copies *transfer.Store
+	stream *transfer.Stream
 	id     peer.ID
 	zone   string
 	side   int // members reach each other only if they are on the same side of a partition
@@ -64,6 +66,7 @@ func newPool(t *testing.T, seed uint64) *pool {
 	p := &pool{t: t, rand: rng, replicas: pick(rng, []int{1, 2, 2, 2, 3}), zones: pick(rng, []int{0, 0, 1, 2, 3})}
 	p.contexts = 2 << rng.IntN(4)
 	p.tuning = engine.Tuning{StepAds: pick(rng, []int{1, 2, 256}), SegmentBytes: pick(rng, []uint64{400, 1500, 0})}
+	p.streams = rng.IntN(4) > 0
 	p.knowledge = newKnowledge()
 	for range p.replicas + 1 + rng.IntN(2) {
 		p.addNode()
@@ -88,6 +91,9 @@ func newPool(t *testing.T, seed uint64) *pool {
 	always(50, p.read)
 	always(15, p.consultMembers)
 	always(20, p.followSome)
+	if p.streams {
+		always(40, p.streamSome)
+	}
 	always(8, p.plan)
 	always(15, p.deliverSome)
 	always(35, p.improvise)
@@ -124,6 +130,7 @@ func (p *pool) run() {
 	}
 	p.settle()
 	for _, n := range p.nodes {
+		p.discardPieces(n)
 		n.checkPostings(p.chains...)
 	}
 }
@@ -156,6 +163,9 @@ func (p *pool) addNode() {
 func (p *pool) start(n *node, disk *vfs.MemFS) {
 	n.machine = openMachine(p.t, disk, p.tuning)
 	n.copies = transfer.New(n.Logs)
+	n.stream = transfer.NewStream(n.Reader)
+	n.stream.SetItemBytes(pick(p.rand, []int{10, 20, 200, 1 << 20}))
+	n.Spool.SetCapacity(pick(p.rand, []int{2000, 1 << 20, 1 << 20}))
 	n.approvals, n.delayed = make(map[*chain]placement.Approval), nil
 }
 

@@ -198,7 +198,7 @@ func (p *pool) checkRoles(c *chain) {
 func (p *pool) checkIsEmpty(n *node) {
 	for _, prefix := range append([]byte{rows.PrefixRecord, rows.PrefixProvider}, factlog.Prefixes...) {
 		count := storetest.CountRows(p.t, n.s, prefix)
-		if count > 0 && prefix != rows.PrefixHead && prefix != rows.PrefixSegment {
+		if count > 0 && prefix != rows.PrefixHead && prefix != rows.PrefixSegment && prefix != rows.PrefixArrival {
 			p.t.Fatalf("%s is drained, but has %d rows with the prefix %c:\n%s", string(n.id), count, prefix, p.reports())
 		}
 	}

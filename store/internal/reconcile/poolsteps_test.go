@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"time"
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
@@ -147,6 +148,7 @@ func (p *pool) deliver(index int) {
 		p.log(n, "own %s", string(step.Publisher))
 		clear(n.approvals)
 		n.tolerate(n.Logs.Own(step.Publisher), factlog.ErrBusy)
+		n.stream.SetFollowed(step.Publisher, p.streams)
 	case placement.Disown:
 		p.log(n, "withdraw the log of %s", string(step.Publisher))
 		n.must(n.Logs.WithdrawLog(step.Publisher))
@@ -270,6 +272,10 @@ func (p *pool) followSome(n *node, c *chain) {
 	if apply := p.requestEntries(n, pick(p.rand, p.nodes), c, pick(p.rand, []int{1, 3, 10, 100})); apply != nil {
 		n.delayed = append(n.delayed, apply)
 	}
+	p.applyDelayed(n)
+}
+
+func (p *pool) applyDelayed(n *node) {
 	for len(n.delayed) > 0 && p.rand.IntN(5) > 0 {
 		i := p.rand.IntN(len(n.delayed))
 		n.delayed[i]()
@@ -278,15 +284,66 @@ func (p *pool) followSome(n *node, c *chain) {
 }
 
 func (p *pool) followAll(n, owner *node, c *chain) {
-	for {
+	for range 1000 {
 		n.forget(c, owner.head(c).Forgotten)
 		n.catchUp(c)
-		apply := p.requestEntries(n, owner, c, 100)
+		var apply func()
+		if p.streams {
+			apply = p.requestUpdate(n, owner, c)
+		} else {
+			apply = p.requestEntries(n, owner, c, 100)
+		}
 		if apply == nil {
 			return
 		}
 		apply()
 	}
+	p.t.Fatalf("%s does not catch up with %s", string(n.id), string(owner.id))
+}
+
+// streamSome is like followSome for the stream, which also has items. The owner is often the reader, and has often just synced.
+func (p *pool) streamSome(n *node, c *chain) {
+	owner := p.node(p.readers[c.publisher])
+	if owner == nil || p.rand.IntN(3) == 0 {
+		owner = pick(p.rand, p.nodes)
+	}
+	if p.rand.IntN(2) == 0 {
+		owner.must(owner.s.Sync())
+	}
+	for range 1 + p.rand.IntN(4) {
+		if apply := p.requestUpdate(n, owner, c); apply != nil {
+			n.delayed = append(n.delayed, apply)
+		}
+		p.applyDelayed(n)
+	}
+}
+
+// requestUpdate returns a function that applies the next update of another member, or nil if there is none.
+func (p *pool) requestUpdate(n, owner *node, c *chain) (apply func()) {
+	if n == owner || n.side != owner.side || !slices.Contains(n.Logs.Publishers(), c.publisher) {
+		return nil
+	}
+	cursor := n.stream.Cursor(c.publisher, true)
+	update, err := owner.stream.Beyond(c.publisher, cursor)
+	n.must(err)
+	if !update.Advances(cursor) {
+		return nil
+	}
+	return func() {
+		if !slices.Contains(n.Logs.Publishers(), c.publisher) {
+			return // a failure has undone the first write
+		}
+		err := n.stream.Apply(p.t.Context(), c.publisher, cursor, &update)
+		p.log(n, "apply %d entries and the runs %v of %s: %v", len(update.Entries), update.Runs, string(owner.id), err)
+		n.tolerate(err, factlog.ErrBusy, engine.ErrConflict)
+	}
+}
+
+// discardPieces frees the postings of the items that the stream has not completed.
+func (p *pool) discardPieces(n *node) {
+	time.Sleep(time.Minute)
+	c := p.chains[0]
+	n.must(n.stream.Apply(p.t.Context(), c.publisher, transfer.Cursor{}, &transfer.Update{}), n.Logs.DiscardInterrupted())
 }
 
 // requestEntries returns a function that applies the next entries of another member, or nil if there are none.

@@ -14,6 +14,7 @@ import (
 	"github.com/signpost-index/signpost/store/internal/engine"
 	"github.com/signpost-index/signpost/store/internal/factlog"
 	"github.com/signpost-index/signpost/store/internal/rows"
+	"github.com/signpost-index/signpost/store/internal/spool"
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
@@ -23,6 +24,8 @@ import (
 // write return factlog.ErrNotOwner at a holder, and at an owner that has withdrawn the log.
 type Reader struct {
 	Logs *factlog.Store
+	// Spool has the hashes of recent items for the other owners. A caller that stores a backlog should call its Await before each Begin.
+	Spool *spool.Spool
 	// Task must be passed to the engine, which runs it in the background.
 	Task *engine.Task
 	// Changed is called at the end of each of the reader's transactions, with the log's new summary and the number of multihashes that the
@@ -34,9 +37,13 @@ type Reader struct {
 	unfinished map[peer.ID]bool
 }
 
+// spoolDivisor is the ratio of the store's memory budget to the capacity of the spool, which is not a part of that budget.
+const spoolDivisor = 4
+
 // New returns the reader of a store that is not open yet.
 func New(logs *factlog.Store) *Reader {
 	r := &Reader{Logs: logs, s: logs.State()}
+	r.Spool = spool.New(int(r.s.Config.WithDefaults().MemoryBytes/spoolDivisor), func() { r.s.SyncSoon() })
 	r.Task = engine.NewTask("cannot finish applying a removal; will retry", r.finishAll)
 	return r
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/signpost-index/signpost/store/internal/postings"
 	"github.com/signpost-index/signpost/store/internal/records"
 	"github.com/signpost-index/signpost/store/internal/rows"
+	"github.com/signpost-index/signpost/store/internal/spool"
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
@@ -37,7 +38,8 @@ type Upload struct {
 	publisher   peer.ID
 	ad          facts.AdID
 	incarnation uint64
-	row         rows.Upload // Multihashes counts all that have been put
+	row         rows.Upload   // Multihashes counts all that have been put
+	buffer      *spool.Buffer // nil if no follower is to get the hashes
 	hasPut      bool
 	committed   bool
 }
@@ -62,6 +64,9 @@ func (r *Reader) Begin(publisher peer.ID, ad cid.Cid) (*Upload, error) {
 		return nil, err
 	}
 	u.Cursor = u.row.Cursor
+	if u.row == (rows.Upload{Record: u.row.Record}) { // a refill is no new item, and a resumed upload does not put all multihashes
+		u.buffer = r.Spool.NewBuffer(publisher)
+	}
 	return u, nil
 }
 
@@ -102,7 +107,7 @@ func (u *Upload) Put(mhs []multihash.Multihash) error {
 			return err
 		}
 		u.hasPut = true
-		n, err := records.PutPostings(s, u.publisher, u.row.Record, mhs)
+		n, err := records.PutAndShare(s, u.publisher, u.row.Record, mhs, u.buffer.Add)
 		u.row.Multihashes += n
 		return err
 	})
@@ -157,7 +162,7 @@ func (u *Upload) Commit() error {
 		if u.row.IsRefill {
 			return t.finishRefill(a, u.row.Record)
 		}
-		return t.store(a, u.row)
+		return t.store(a, u.row, u.buffer)
 	})
 	u.committed = err == nil
 	return err
@@ -174,14 +179,17 @@ func (t *tx) finishRefill(a *factlog.Ad, record uint64) error {
 }
 
 // store writes the Stored entry of an addition, and adds its item to the record.
-func (t *tx) store(a *factlog.Ad, upload rows.Upload) error {
+func (t *tx) store(a *factlog.Ad, upload rows.Upload, buffer *spool.Buffer) error {
 	c := t.Context(a.Context)
 	source, body := t.currentMetadata(c, a)
 	e := facts.Entry{Op: facts.Stored, Ad: a.ID, Context: a.Context, Position: a.Position, Source: source, Multihashes: upload.Multihashes}
 	if c.Items() > 0 {
 		e.Body = body // for the members that have only the other items
 	}
-	t.WriteItem(e, upload.Record)
+	name := t.WriteItem(e, upload.Record)
+	if buffer != nil {
+		t.Rows.After(func() { buffer.Commit(name, body) })
+	}
 	t.added += upload.Multihashes
 	return records.AddItem(t.Rows, t.Publisher(), body, upload.Record, upload.Multihashes)
 }
@@ -211,6 +219,7 @@ func (t *tx) currentMetadata(c *factlog.Context, a *factlog.Ad) (facts.AdID, *fa
 
 // Close ends the upload. The multihashes of an addition that is still wanted stay for the next attempt.
 func (u *Upload) Close() {
+	u.buffer.Discard()
 	if u.committed || !u.hasPut {
 		return
 	}

@@ -43,6 +43,12 @@ func (e *Encoder) Encode(w Row) []byte {
 // IsItem reports whether the row stands for a live item.
 func (w *LogEntry) IsItem() bool { return w.Op == facts.Stored && !w.Dead }
 
+// IsItemRow is like IsItem for an encoded row, of which it decodes only the start. It returns true if that is malformed.
+func IsItemRow(b []byte) bool {
+	const deadFlag = 1 << 1
+	return len(b) < 2 || facts.Op(b[0]) >= facts.NumOps || facts.Op(b[0]) == facts.Stored && b[1]&deadFlag == 0
+}
+
 func (w *LogEntry) fields(c *codec) {
 	c.byte((*byte)(&w.Op))
 	c.require(w.Op < facts.NumOps)

@@ -34,6 +34,7 @@ const (
 	PrefixDuplicated = 'T' // T pub4 hash10                    an advertisement with several items; no value
 	PrefixSubject    = 'F' // F hash10 op pub4                 the LogName of the newest Registered or Extended entry of a subject
 	PrefixReserved   = 'I' // I pub4 name8                     Reservation
+	PrefixArrival    = 'K' // K id8                            Arrival
 )
 
 // LogName is a segment.Name in which the segment is replaced by the store's own number for it. Those numbers start at 1 in each log.

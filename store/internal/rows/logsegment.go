@@ -105,3 +105,15 @@ func (w *Reservation) fields(c *codec) {
 	c.uvarint(&w.Multihashes)
 	c.require(w.Record != 0)
 }
+
+// Arrival is the row of some consecutive record IDs, whose postings an owner is receiving from the reader. The key has the first ID. Like a
+// Reservation, it precedes the postings.
+type Arrival struct {
+	IDs         uint32
+	Multihashes uint64 // of all IDs together
+}
+
+func (w *Arrival) fields(c *codec) {
+	c.number(&w.IDs)
+	c.uvarint(&w.Multihashes)
+}

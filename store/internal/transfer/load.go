@@ -100,7 +100,6 @@ func (l *loader) receive(page []postings.Posting, next postings.Hash) error {
 	for i := range page {
 		page[i].ID = l.records[page[i].ID] // LoadPostings skips the ID 0
 	}
-	const hashBytes = len(postings.Hash{})
 	return l.write(func() error {
 		for part := range slices.Chunk(page, l.s.Quota.StepBytes()/hashBytes) {
 			l.s.AwaitFollowers()
