@@ -65,6 +65,16 @@ func (s *DB) logRows(b *pebble.Batch) error {
 	return s.Rows.Apply(b, pebble.NoSync)
 }
 
+// LastBatch returns the number of the last batch that has been applied to the rows. The numbers rise until the databases are reopened.
+// The caller must hold the transaction lock, unless no transaction can run.
+func (s *DB) LastBatch() uint64 { return s.rowSeq }
+
+// LastBatchIn returns the result that LastBatch had when a snapshot was taken.
+func LastBatchIn(snapshot Reader) (uint64, error) {
+	batch, _, err := GetRow(snapshot, []byte(rows.KeyLogSeq), rows.DecodeSeq)
+	return batch, err
+}
+
 // LogPostings appends the hashes for one record ID to the log and adds them to the index. It blocks while the
 // index's memtables are full. If the quota has room for only some of the hashes, it returns ErrFrozen.
 func (s *DB) LogPostings(id uint64, hs []postings.Hash) error {

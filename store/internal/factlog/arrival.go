@@ -118,7 +118,7 @@ func checkArrival(r engine.Reader, k, v []byte) error {
 // Run is a part of a segment, as an owner has sent it.
 type Run struct {
 	Segment segment.ID
-	// Items has the items with numbers above After and up to Through, in ascending order. Any other item with such a number has been killed.
+	// Items has the items with numbers above After and up to Through, in ascending order. Any other such item has been killed.
 	After, Through uint32
 	Items          []RunItem
 }
@@ -227,7 +227,8 @@ func CheckDelivery(d *Delivery) error {
 				return fmt.Errorf("item %s is out of place: %w", name, rows.ErrInvalid)
 			}
 			last = item.N
-			if err := records.CheckRecord(records.Ad{Provider: item.Provider, ContextID: item.ContextID, Metadata: item.Metadata}); err != nil {
+			record := records.Ad{Provider: item.Provider, ContextID: item.ContextID, Metadata: item.Metadata}
+			if err := records.CheckRecord(record); err != nil {
 				return fmt.Errorf("item %s: %w", name, err)
 			}
 		}

@@ -154,6 +154,7 @@ func (t *Tx) writeSummary() {
 func (t *Tx) publish(needsUpkeep bool) {
 	l, c := t.log, t.store
 	l.head, l.clock, l.open = t.Head, t.clock, t.open
+	l.changes.note(c.s.LastBatch(), t.segments)
 	for number, s := range t.segments {
 		if s != nil {
 			l.setSegment(number, *s)

@@ -121,6 +121,9 @@ func (c *Context) setShown(v facts.Version) {
 
 // chooseMetadata returns the metadata that the record gets with a copied item: the newest that either store knows.
 func (c *Context) chooseMetadata(item *facts.Item) []byte {
+	if c.row.Shown.Name.IsZero() && !c.row.Description.IsZero() && c.Description().Version() == item.Description {
+		return item.Body.Metadata // the usual case, which needs no record
+	}
 	_, record, err := records.Record(c.t.Rows, item.Body.Provider, item.Body.ContextID)
 	c.t.Fail(err)
 	if !record.Held() {

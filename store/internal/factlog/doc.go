@@ -34,6 +34,7 @@
 //
 //	follow.go    entries from and for other members
 //	report.go    what the store promises
+//	durable.go   the summary of a log in the durable state, which reports and other members get
 //	holder.go    a store that has items, but no log
 //	outgoing.go  the source's side of a copy; incoming.go has the target's
 //	runs.go      the sender's side of the stream of new items; arrival.go has the follower's

@@ -18,11 +18,16 @@ import (
 // It omits the segments that were born until forgotten. The numbers of the entries skip those of obsolete ones. If the last entry of a
 // segment is obsolete, an entry with the op facts.Obsolete takes its place, so that the recipient learns the segment's length.
 func (t *Tx) EntriesBeyond(have segment.Lengths, forgotten segment.Time, limit int) (entries []facts.Entry) {
-	for _, number := range t.segmentNumbers() {
-		if t.segment(number).ID.Born <= forgotten {
+	for _, s := range t.SegmentsBeyond(have) {
+		if s.ID.Born <= forgotten {
 			continue
 		}
-		entries = append(entries, t.tail(number, have, limit)...)
+		tail := t.tail(t.knownNumber(s.ID), have, limit)
+		if len(entries) == 0 { // one segment is already in order
+			entries = tail[:min(limit, len(tail))]
+			continue
+		}
+		entries = append(entries, tail...)
 		slices.SortFunc(entries, func(a, b facts.Entry) int { return a.Compare(&b) })
 		entries = entries[:min(limit, len(entries))]
 	}
@@ -49,9 +54,9 @@ func (t *Tx) HasApplied(names segment.Lengths) bool {
 
 // HasOnly reports whether the store has received no more than the given names and entries.
 func (t *Tx) HasOnly(names segment.Lengths, entries []facts.Entry) bool {
-	for _, s := range t.liveSegments() {
+	for _, s := range t.eachSegment {
 		isLast := func(e facts.Entry) bool { return e.Name == segment.Name{Segment: s.ID, N: applied(s)} }
-		if applied(s) > names[s.ID] && !slices.ContainsFunc(entries, isLast) {
+		if applied(s) > names[s.ID] && !t.isVoid(s.ID) && !slices.ContainsFunc(entries, isLast) {
 			return false
 		}
 	}
@@ -62,15 +67,13 @@ func (t *Tx) HasOnly(names segment.Lengths, entries []facts.Entry) bool {
 func (t *Tx) tail(number uint32, have segment.Lengths, limit int) (tail []facts.Entry) {
 	s := t.segment(number)
 	sent := have[s.ID]
-	if t.isVoid(s.ID) {
-		return nil
-	}
 	for after := sent; after < s.Length && len(tail) < limit && !t.Failed(); {
 		page := t.entriesAfter(rows.LogName{Segment: number, N: after}, number+1, limit)
 		after = s.Length
 		if len(page) == limit {
 			after = page[limit-1].local.N
 		}
+		tail = slices.Grow(tail, len(page))
 		for _, e := range page {
 			isAboutVoidItem := !e.Target.IsZero() && t.isVoid(e.Item.Segment)
 			if e.StandIn || isAboutVoidItem {
@@ -90,8 +93,8 @@ func (t *Tx) tail(number uint32, have segment.Lengths, limit int) (tail []facts.
 }
 
 // Follow takes the entries that an owner's EntriesBeyond has returned for the names in have, which is a result of this store's Lengths. An
-// owner adds them to its log, and a holder only applies them. Both ignore those that they already have, and those of void segments. The
-// store does not get the postings of their items.
+// owner adds them to its log, and a holder only applies them. Both ignore those that they already have, and those of void segments. Only
+// Receive or a copy gives the store the postings of their items.
 //
 // It fails with engine.ErrConflict if the store no longer has all of those names, because it has since copied items or become an owner.
 func (t *Tx) Follow(have segment.Lengths, entries []facts.Entry) error {

@@ -3,6 +3,8 @@ package factlog
 // This file has what an owner needs to send runs of new items. arrival.go has the follower's side.
 
 import (
+	"slices"
+
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/internal/content/facts"
@@ -11,8 +13,16 @@ import (
 	"github.com/signpost-index/signpost/store/internal/rows"
 )
 
-// Segments returns the segments that are not void, in the order in which the store has learned of them.
-func (t *Tx) Segments() []rows.Segment { return t.liveSegments() }
+// SegmentsBeyond returns the segments that have entries beyond the given names and are not void, oldest first.
+func (t *Tx) SegmentsBeyond(names segment.Lengths) (segments []rows.Segment) {
+	for _, s := range t.eachSegment {
+		if s.Length > names[s.ID] && !t.isVoid(s.ID) {
+			segments = append(segments, s)
+		}
+	}
+	slices.SortFunc(segments, func(a, b rows.Segment) int { return a.ID.Compare(b.ID) })
+	return segments
+}
 
 // EachLiveItem calls fn with the number of each live item above after and up to through, until fn returns false. It reads at most limit
 // rows, and does not see the transaction's changes. It returns the number up to which fn has accepted all items.

@@ -50,6 +50,7 @@ type log struct {
 	numbers  map[segment.ID]uint32
 	clock    segment.Time
 	open     uint32 // the segment that this process is writing, or 0
+	changes  changes
 }
 
 func newLog(number uint32) *log {
@@ -116,6 +117,7 @@ func (c *Store) Load() error {
 		c.interrupted = interrupted
 		c.logs, c.behind = logs, make(map[peer.ID]bool)
 		for publisher, l := range logs {
+			l.changes.since = c.s.LastBatch()
 			if l.needsUpkeep() {
 				c.behind[publisher] = true
 			}
@@ -192,13 +194,19 @@ func (c *Store) PublishersOf(ad facts.AdID) (publishers []peer.ID, err error) {
 const maxPublishersOfAd = 16
 
 // Segments returns the segments of a publisher's log, oldest first.
-func (c *Store) Segments(publisher peer.ID) (segments []rows.Segment) {
+func (c *Store) Segments(publisher peer.ID) []rows.Segment {
+	segments := c.UnsortedSegments(publisher)
+	slices.SortFunc(segments, func(a, b rows.Segment) int { return a.ID.Compare(b.ID) })
+	return segments
+}
+
+// UnsortedSegments is like Segments, but faster.
+func (c *Store) UnsortedSegments(publisher peer.ID) (segments []rows.Segment) {
 	c.s.ReadView(func() {
 		if l := c.logs[publisher]; l != nil {
-			segments = slices.Collect(maps.Values(l.segments))
+			segments = slices.AppendSeq(slices.Grow(segments, len(l.segments)), maps.Values(l.segments))
 		}
 	})
-	slices.SortFunc(segments, func(a, b rows.Segment) int { return a.ID.Compare(b.ID) })
 	return segments
 }
 
@@ -213,11 +221,13 @@ func (c *Store) Segment(publisher peer.ID, id segment.ID) (s rows.Segment) {
 }
 
 // Lengths returns the names that an owner's log has, or that a holder has applied.
-func (c *Store) Lengths(publisher peer.ID) segment.Lengths { return LengthsOf(c.Segments(publisher)) }
+func (c *Store) Lengths(publisher peer.ID) segment.Lengths {
+	return LengthsOf(c.UnsortedSegments(publisher))
+}
 
 // LengthsOf is like Lengths, for a result of Segments.
 func LengthsOf(segments []rows.Segment) segment.Lengths {
-	lengths := make(segment.Lengths)
+	lengths := make(segment.Lengths, len(segments))
 	for _, s := range segments {
 		if n := applied(s); n > 0 {
 			lengths[s.ID] = n
@@ -298,15 +308,8 @@ func (c *Store) viewDurable(publisher peer.ID, fn func(*Tx)) error {
 	}
 	defer c.s.Exit()
 	return engine.Named("read the log of", publisher, c.s.Syncer.Read(func(r engine.Reader) error {
-		number, known, err := engine.GetRow(r, rows.PeerKey(rows.PrefixNumber, publisher), rows.Decode[rows.Number])
-		if err == nil && known {
-			known, err = engine.Has(r, rows.LogKey(rows.PrefixHead, uint32(number)))
-		}
-		if err != nil || !known {
-			return err
-		}
-		l, err := loadLog(r, uint32(number))
-		if err != nil {
+		l, err := c.logInSnapshot(r, publisher)
+		if err != nil || l == nil {
 			return err
 		}
 		t := c.newTx(r, publisher, l)

@@ -214,6 +214,20 @@ func (t *Tx) segmentNumbers() []uint32 {
 	return slices.DeleteFunc(slices.Compact(numbers), func(number uint32) bool { return t.segment(number) == rows.Segment{} })
 }
 
+// eachSegment iterates over all segments and their numbers, in no particular order.
+func (t *Tx) eachSegment(yield func(uint32, rows.Segment) bool) {
+	for number, s := range t.log.segments {
+		if _, isChanged := t.segments[number]; !isChanged && !yield(number, s) {
+			return
+		}
+	}
+	for number, s := range t.segments {
+		if s != nil && !yield(number, *s) {
+			return
+		}
+	}
+}
+
 // liveSegments returns the segments that are not void.
 func (t *Tx) liveSegments() (segments []rows.Segment) {
 	for _, number := range t.segmentNumbers() {

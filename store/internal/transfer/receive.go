@@ -37,7 +37,7 @@ type partial struct {
 
 // Cursor returns the argument for an owner's Beyond. It asks for items only if wantsItems is true and the store accepts them.
 func (s *Stream) Cursor(publisher peer.ID, wantsItems bool) Cursor {
-	head, segments := s.logs.Head(publisher), s.logs.Segments(publisher)
+	head, segments := s.logs.Head(publisher), s.logs.UnsortedSegments(publisher)
 	c := Cursor{Applied: factlog.LengthsOf(segments), Forgotten: head.Voided(), Progress: head.Reading.Progress(), Follower: s.id}
 	if !wantsItems || !s.acceptsItems(publisher, &head) {
 		return c
@@ -176,14 +176,15 @@ func (s *Stream) logPiece(publisher peer.ID, u *Update, d *factlog.Delivery) err
 	i := slices.IndexFunc(d.Runs, func(run factlog.Run) bool { return len(run.Items) > 0 })
 	of, item := Segment{Publisher: publisher, ID: d.Runs[i].Segment}, d.Runs[i].Items[0]
 	p := s.swapPartial(of, nil)
-	if p != nil && (p.n != item.N || p.received != u.Offset || p.arrival.Multihashes != item.Multihashes) {
+	if p != nil && (p.n != item.N || p.arrival.Multihashes != item.Multihashes) {
 		s.discard(publisher, p.arrival)
 		p = nil
 	}
+	if p == nil && u.Offset > 0 || p != nil && u.Offset != p.received {
+		s.keepPartial(of, p)
+		return fmt.Errorf("the store needs another piece of item %d of %s: %w", item.N, of, engine.ErrConflict)
+	}
 	if p == nil {
-		if u.Offset > 0 {
-			return fmt.Errorf("the store does not have the preceding pieces of item %d of %s: %w", item.N, of, engine.ErrConflict)
-		}
 		arrival, err := s.reserve(publisher, 1, item.Multihashes)
 		if err != nil {
 			return err
@@ -199,10 +200,15 @@ func (s *Stream) logPiece(publisher peer.ID, u *Update, d *factlog.Delivery) err
 		return nil
 	}
 	d.Runs, p.at = slices.Delete(d.Runs, i, i+1), time.Now()
-	if rival := s.swapPartial(of, p); rival != nil {
-		s.discard(publisher, rival.arrival)
-	}
+	s.keepPartial(of, p)
 	return nil
+}
+
+// keepPartial makes p the partial item of a segment. It discards any that a concurrent call of Apply has left.
+func (s *Stream) keepPartial(of Segment, p *partial) {
+	if rival := s.swapPartial(of, p); rival != nil {
+		s.discard(of.Publisher, rival.arrival)
+	}
 }
 
 // swapPartial replaces the partial item of a segment, and returns the preceding one. Either may be nil.

@@ -109,7 +109,7 @@ func (p *packer) addRuns(t *factlog.Tx) {
 		name := p.update.Entries[i].Name
 		sent[name.Segment] = name.N
 	}
-	for _, s := range t.Segments() {
+	for _, s := range t.SegmentsBeyond(c.Have) {
 		run := factlog.Run{Segment: s.ID, After: c.Have[s.ID], Through: min(max(c.Applied[s.ID], sent[s.ID]), s.Length)}
 		hasItems := s.Live.Last > run.After
 		switch {
