@@ -6,13 +6,13 @@
 //
 //	walk.go        Record: the advertisements of a walk become Read entries
 //	step.go        what follows from them: corrected positions, kills and descriptions
-//	upload.go      the multihashes of an addition become an item
+//	upload.go      the multihashes of an addition become an item, and enter the spool
 //	registry.go    addresses and extended providers
 //	echo.go        effects without a walk: on another publisher's content, and while the disk is full
 //	migrated.go    items of an older format, which have no advertisement
 //	checkpoint.go  how much of the chain is done
 //	operator.go    waivers, resyncs and deletions
-//	follow.go      the entries of other writers
+//	follow.go      the entries and new items of other writers
 //	members.go     adoption, lost items and duplicates, for which the log is compared with what the members of a pool have
 //	status.go      outcomes and backlogs
 //

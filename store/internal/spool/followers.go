@@ -2,6 +2,8 @@ package spool
 
 import (
 	"context"
+	"maps"
+	"slices"
 	"time"
 
 	"github.com/libp2p/go-libp2p/core/peer"
@@ -10,12 +12,14 @@ import (
 )
 
 const (
-	// Patience is how long pending items wait for a follower that makes no progress. It exceeds the time that a sync may wait for frontends.
+	// Patience is how long pending items wait for a follower that makes no progress. It exceeds the wait of a sync for frontends.
 	Patience = 5 * time.Second
 	// forgetAfter is how long a stalled follower must be silent before the spool forgets it.
 	forgetAfter = time.Minute
 	// sweepInterval is the time between two searches for stalled followers.
 	sweepInterval = Patience / 10
+	// maxFollowers limits the followers of one log. Those of an idle log never stall, so each restart of another owner can add one.
+	maxFollowers = 8
 
 	// A publisher waits when its pending items exceed 1/windowDivisor of the capacity, or 1/smallDivisor if the spool is half full.
 	windowDivisor = 8
@@ -67,6 +71,10 @@ func (s *Spool) Note(publisher peer.ID, id FollowerID, p Position) {
 	}
 	f.Position, f.seen = p, now
 	l.followers[id] = f
+	if len(l.followers) > maxFollowers {
+		bySeen := func(a, b FollowerID) int { return l.followers[a].seen.Compare(l.followers[b].seen) }
+		delete(l.followers, slices.MinFunc(slices.Collect(maps.Keys(l.followers)), bySeen))
+	}
 	s.release(l)
 }
 

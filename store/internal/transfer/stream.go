@@ -31,7 +31,9 @@ type Cursor struct {
 	Applied   segment.Lengths
 	Forgotten segment.Time
 	Progress  facts.Progress
-	Follower  spool.FollowerID
+	// Follower tells the members apart, and must not be 0. Stream.Cursor sets a number that is random for each process. The owner may
+	// replace it with one that survives the member's restarts, which saves a backlog one wait for the former process.
+	Follower spool.FollowerID
 
 	// WantsItems is true for an owner that has room. The remaining fields are set only then.
 	WantsItems bool
