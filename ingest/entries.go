@@ -49,6 +49,9 @@ func (l *lane) fetchEntries(ctx context.Context, from entriesCursor, put putFunc
 			return reject("more than %d entry chunks", maxEntryChunks)
 		}
 		l.express = l.express && at.chunks < expressChunks
+		if err := l.awaitFollowers(ctx); err != nil {
+			return err
+		}
 		next, err := l.fetchChunk(ctx, at, put)
 		if err != nil {
 			return err

@@ -16,12 +16,13 @@ import (
 // from signature verification to commit.
 type lane struct {
 	*session
-	express bool         // the lane uses Ingester.express
-	walking bool         // the lane belongs to a walk, and uses Ingester.walking
-	file    *mirrorFiles // mirror files of the current ad; may be nil
-	entries []byte       // first entries block of the current ad; nil if not fetched yet
-	cpuSlot *slot        // nil unless a CPU slot is held
-	paced   store.Turn   // acquired with cpuSlot; pauses the lane so that lookups get the CPU first
+	express bool          // the lane uses Ingester.express
+	walking bool          // the lane belongs to a walk, and uses Ingester.walking
+	file    *mirrorFiles  // mirror files of the current ad; may be nil
+	entries []byte        // first entries block of the current ad; nil if not fetched yet
+	upload  *store.Upload // of the current ad, if the store keeps logs
+	cpuSlot *slot         // nil unless a CPU slot is held
+	paced   store.Turn    // acquired with cpuSlot; pauses the lane so that lookups get the CPU first
 }
 
 const (

@@ -55,12 +55,6 @@ func (l *lane) loadEntries(ctx context.Context, jobs []job) {
 
 // storeAddition fetches the entries of an addition, and makes them an item. It returns the number of multihashes read.
 func (l *lane) storeAddition(ctx context.Context, j job) (verdict store.Verdict, mhs int, err error) {
-	if spool := l.i.reader.Spool; spool.IsAhead(l.publisher) { // the other owners have yet to receive too many items
-		l.releaseCPU()
-		if err := spool.Await(ctx, l.publisher); err != nil {
-			return 0, 0, err
-		}
-	}
 	if err := l.acquireCPU(ctx); err != nil {
 		return 0, 0, err
 	}
@@ -69,7 +63,9 @@ func (l *lane) storeAddition(ctx context.Context, j job) (verdict store.Verdict,
 	if err == nil {
 		defer upload.Close()
 		l.yieldCPU()
+		l.upload = upload
 		mhs, err = l.copyEntries(ctx, j, upload.Entries, []byte(upload.Cursor), upload, upload.Commit)
+		l.upload = nil
 	}
 	switch {
 	case errors.Is(err, store.ErrNotWanted):
@@ -78,6 +74,15 @@ func (l *lane) storeAddition(ctx context.Context, j job) (verdict store.Verdict,
 		return store.SkippedFrozen, mhs, nil // it stays in the backlog
 	}
 	return store.Applied, mhs, err
+}
+
+// awaitFollowers keeps a backlog from running ahead of the publisher's other owners. An express lane does not wait.
+func (l *lane) awaitFollowers(ctx context.Context) error {
+	if l.upload == nil || l.express || !l.upload.IsAhead() {
+		return nil
+	}
+	l.releaseCPU()
+	return l.upload.AwaitFollowers(ctx)
 }
 
 // rejectAddition gives up an addition whose entries are invalid or cannot be fetched. An item that it was to refill stays.

@@ -24,7 +24,7 @@ import (
 // write return factlog.ErrNotOwner at a holder, and at an owner that has withdrawn the log.
 type Reader struct {
 	Logs *factlog.Store
-	// Spool has the hashes of recent items for the other owners. A caller that stores a backlog should call its Await before each Begin.
+	// Spool has the hashes of recent items for the other owners.
 	Spool *spool.Spool
 	// Task must be passed to the engine, which runs it in the background.
 	Task *engine.Task

@@ -2,6 +2,7 @@ package reconcile
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 
@@ -112,6 +113,13 @@ func (u *Upload) Put(mhs []multihash.Multihash) error {
 		return err
 	})
 }
+
+// IsAhead reports whether AwaitFollowers would block.
+func (u *Upload) IsAhead() bool { return u.buffer.IsAhead() }
+
+// AwaitFollowers slows a backlog to the pace of the other owners; see spool.Buffer.Await. The caller should call it before it fetches the
+// multihashes for each Put, and must then hold nothing that other uploads need.
+func (u *Upload) AwaitFollowers(ctx context.Context) error { return u.buffer.Await(ctx) }
 
 // checkNotRecovered returns engine.ErrFailed if the store has recovered from a failure since Begin, and so may have lost postings.
 func (u *Upload) checkNotRecovered() error {

@@ -12,7 +12,7 @@
 //
 //  1. Buffers and items together stay within the capacity. A buffer that does not fit is dropped, and its item must then be copied.
 //  2. An Item is complete, and never changes.
-//  3. Await blocks only for the publisher's own pending items, and only while a follower that needs them makes progress.
+//  3. Buffer.Await blocks only for the publisher's own pending items and uploads, and for at most about Patience without their progress.
 //
 // The spool is only in memory, and is a cache: the log decides which items exist and are durable.
 package spool

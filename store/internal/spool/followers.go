@@ -1,7 +1,6 @@
 package spool
 
 import (
-	"context"
 	"maps"
 	"slices"
 	"time"
@@ -20,9 +19,6 @@ const (
 	sweepInterval = Patience / 10
 	// maxFollowers limits the followers of one log. Those of an idle log never stall, so each restart of another owner can add one.
 	maxFollowers = 8
-
-	// A publisher waits when its pending items exceed 1/windowDivisor of the capacity, or 1/smallDivisor if the spool is half full.
-	windowDivisor = 8
 )
 
 // FollowerID identifies the process of a follower.
@@ -93,6 +89,15 @@ func (f *follower) needs(q *queue) bool {
 	return !f.isStalled && q.released < len(q.items) && q.items[q.released].N > f.Done[q.segment]
 }
 
+func (l *log) hasActiveFollower() bool {
+	for _, f := range l.followers {
+		if !f.isStalled {
+			return true
+		}
+	}
+	return false
+}
+
 func (q *queue) isNeeded() bool {
 	for _, f := range q.log.followers {
 		if f.needs(q) {
@@ -118,9 +123,8 @@ func (s *Spool) release(l *log) {
 	if l.pendingBytes == 0 {
 		delete(s.busy, l)
 	}
-	if freed > 0 && l.relieved != nil {
-		close(l.relieved)
-		l.relieved = nil
+	if freed > 0 {
+		l.relieve()
 	}
 	s.evictAbove(s.capacity / releasedDivisor)
 	s.deleteIfUnused(l)
@@ -153,43 +157,4 @@ func (s *Spool) forgetSilent(l *log) {
 		}
 	}
 	s.deleteIfUnused(l)
-}
-
-// IsAhead reports whether Await would block.
-func (s *Spool) IsAhead(publisher peer.ID) bool { return s.relief(publisher) != nil }
-
-// Await blocks while too many of a publisher's items are pending. It returns an error only if ctx is done.
-func (s *Spool) Await(ctx context.Context, publisher peer.ID) error {
-	for relieved := s.relief(publisher); relieved != nil; relieved = s.relief(publisher) {
-		s.syncSoon()
-		select {
-		case <-relieved:
-		case <-time.After(sweepInterval):
-		case <-ctx.Done():
-			return ctx.Err()
-		}
-	}
-	return nil
-}
-
-// relief returns nil if a publisher need not wait, and otherwise a channel that is closed when some of its items are released.
-func (s *Spool) relief(publisher peer.ID) <-chan struct{} {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	l := s.logs[publisher]
-	if l == nil {
-		return nil
-	}
-	s.sweep()
-	window := s.capacity / windowDivisor
-	if s.bufferedBytes+s.pendingBytes > s.capacity/2 {
-		window = s.capacity / smallDivisor
-	}
-	if l.pendingBytes <= window {
-		return nil
-	}
-	if l.relieved == nil {
-		l.relieved = make(chan struct{})
-	}
-	return l.relieved
 }

@@ -1,7 +1,6 @@
 package spool
 
 import (
-	"bytes"
 	"cmp"
 	"slices"
 	"sync"
@@ -20,6 +19,8 @@ const (
 	// A buffer above 1/smallDivisor leaves 1/headroomDivisor free, so that a huge advertisement does not displace small ones.
 	smallDivisor    = 256
 	headroomDivisor = 8
+	// A publisher waits when its pending items exceed 1/windowDivisor, or 1/smallDivisor if the spool is half full.
+	windowDivisor = 8
 )
 
 // itemOverhead is about the memory that an item needs besides its hashes, its context ID and its metadata.
@@ -31,7 +32,7 @@ type Spool struct {
 
 	mu       sync.Mutex
 	capacity int
-	logs     map[peer.ID]*log // those that are followed, or have items
+	logs     map[peer.ID]*log // those that are followed, or have buffers or items
 	busy     map[*log]bool    // those that have pending items
 	released []*queue         // the queue of each released item, in the order of their release
 	swept    time.Time        // see sweep
@@ -41,16 +42,28 @@ type Spool struct {
 
 // log is the part of the spool that concerns one publisher.
 type log struct {
-	publisher    peer.ID
-	isExpected   bool // see SetFollowed
-	followers    map[FollowerID]*follower
-	queues       []*queue
-	pendingBytes int
+	publisher  peer.ID
+	isExpected bool // see SetFollowed
+	followers  map[FollowerID]*follower
+	queues     []*queue
+	buffers    []*Buffer // those that are not empty, oldest first
+	grewAt     time.Time // when one of them last grew
+
+	bufferedBytes, pendingBytes int
+
 	pendingSince time.Time     // when pendingBytes was last 0
-	relieved     chan struct{} // closed when items are released; nil if nobody waits for that
+	relieved     chan struct{} // closed when items are released or a buffer ends; nil if nobody waits for that
 }
 
 func (l *log) isFollowed() bool { return l.isExpected || len(l.followers) > 0 }
+
+// relieve wakes the uploads that are waiting.
+func (l *log) relieve() {
+	if l.relieved != nil {
+		close(l.relieved)
+		l.relieved = nil
+	}
+}
 
 // queue has the items of one segment in ascending order. It is never empty, but may have gaps.
 type queue struct {
@@ -148,7 +161,7 @@ func (s *Spool) makeLog(publisher peer.ID) *log {
 }
 
 func (s *Spool) deleteIfUnused(l *log) {
-	if !l.isFollowed() && len(l.queues) == 0 {
+	if !l.isFollowed() && len(l.queues) == 0 && len(l.buffers) == 0 {
 		delete(s.logs, l.publisher)
 	}
 }
@@ -166,105 +179,4 @@ func (s *Spool) evictAbove(limit int) {
 			s.deleteIfUnused(q.log)
 		}
 	}
-}
-
-// Buffer collects the hashes of one upload. It is not safe for concurrent use. The methods of a nil Buffer do nothing.
-type Buffer struct {
-	spool     *Spool
-	publisher peer.ID
-	item      *Item // nil once the buffer has been dropped or committed
-}
-
-// NewBuffer returns an empty buffer, or nil if nobody follows the publisher. The caller must call Discard in any case.
-func (s *Spool) NewBuffer(publisher peer.ID) *Buffer {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	l := s.logs[publisher]
-	if l == nil {
-		return nil
-	}
-	s.forgetSilent(l)
-	if !l.isFollowed() {
-		return nil
-	}
-	return &Buffer{spool: s, publisher: publisher, item: new(Item)}
-}
-
-// Add appends a copy of some hashes. It drops the whole buffer if they do not fit.
-func (b *Buffer) Add(hashes []postings.Hash) {
-	if b == nil || b.item == nil {
-		return
-	}
-	chunk := postings.HashBytes(hashes)
-	b.spool.mu.Lock()
-	fits := b.grow(len(chunk))
-	b.spool.mu.Unlock()
-	if fits {
-		b.item.chunks = append(b.item.chunks, bytes.Clone(chunk))
-		b.item.Multihashes += uint64(len(hashes))
-	}
-}
-
-// grow reserves memory for the buffer, or else drops it. The caller must hold the spool's lock.
-func (b *Buffer) grow(bytes int) (fits bool) {
-	s := b.spool
-	s.sweep()
-	limit := s.capacity
-	if b.item.bytes+bytes > s.capacity/smallDivisor {
-		limit -= s.capacity / headroomDivisor
-	}
-	if s.bufferedBytes+s.pendingBytes+bytes > limit {
-		b.drop()
-		return false
-	}
-	b.item.bytes += bytes
-	s.bufferedBytes += bytes
-	s.evictAbove(s.capacity - s.bufferedBytes - s.pendingBytes)
-	return true
-}
-
-func (b *Buffer) drop() {
-	b.spool.bufferedBytes -= b.item.bytes
-	b.item = nil
-}
-
-// Discard frees the buffer, unless it has been committed.
-func (b *Buffer) Discard() {
-	if b == nil || b.item == nil {
-		return
-	}
-	b.spool.mu.Lock()
-	defer b.spool.mu.Unlock()
-	b.drop()
-}
-
-// Commit makes the buffer an item, and retains the slices in body. The items of a segment must be committed in ascending order, each
-// before it can be durable.
-func (b *Buffer) Commit(name segment.Name, body *facts.Body) {
-	if b == nil || b.item == nil {
-		return
-	}
-	s := b.spool
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if !b.grow(itemOverhead + len(body.ContextID) + len(body.Metadata)) {
-		return
-	}
-	item := b.item
-	item.N, item.Body = name.N, *body
-	b.drop()
-
-	l := s.makeLog(b.publisher)
-	q := l.queue(name.Segment)
-	if q == nil {
-		q = &queue{log: l, segment: name.Segment}
-		l.queues = append(l.queues, q)
-	}
-	q.items = append(q.items, item)
-	if l.pendingBytes == 0 {
-		l.pendingSince, s.busy[l] = time.Now(), true
-	}
-	l.pendingBytes += item.bytes
-	s.pendingBytes += item.bytes
-	s.release(l)
 }

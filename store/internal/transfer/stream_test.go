@@ -95,14 +95,14 @@ func (o *owner) record(c *chain, ads ...reconcile.Advertisement) {
 	storetest.Must(o.t, err)
 }
 
-// upload stores an addition that has been read, in chunks.
+// upload stores an addition that has been read, in chunks. It waits for followers like package ingest.
 func (o *owner) upload(c *chain, a addition) {
 	const chunk = 16384
 	upload, err := o.reader.Begin(c.publisher, a.CID)
 	storetest.Must(o.t, err)
 	defer upload.Close()
 	for done := uint64(0); done < a.size; done += chunk {
-		storetest.Must(o.t, upload.Put(storetest.MHs(a.first+done, min(chunk, a.size-done))))
+		storetest.Must(o.t, upload.AwaitFollowers(o.t.Context()), upload.Put(storetest.MHs(a.first+done, min(chunk, a.size-done))))
 	}
 	storetest.Must(o.t, upload.Commit())
 }
@@ -306,7 +306,7 @@ func TestSegmentWithoutItemsNeedsNoSpool(t *testing.T) {
 
 func TestLargeItemTravelsInPieces(t *testing.T) {
 	c, reader, follower := newPair(t)
-	reader.reader.Spool.SetCapacity(32 << 20)
+	reader.reader.Spool.SetCapacity(64 << 20)
 	before, large, after := reader.ingest(c, 5), reader.ingest(c, 350_000), reader.ingest(c, 5)
 	for range 3 {
 		follower.step(c, reader)
@@ -563,11 +563,10 @@ func TestSegmentIsSealedAtItsSize(t *testing.T) {
 	follower.expect(true, additions...)
 }
 
-// ingestPaced stores a backlog like package ingest, and returns it with the time for which it has waited.
+// ingestPaced stores a backlog, and returns it with the time for which it has waited.
 func (o *owner) ingestPaced(c *chain, ads int) (additions []addition, waited time.Duration) {
 	start := time.Now()
 	for range ads {
-		storetest.Must(o.t, o.reader.Spool.Await(o.t.Context(), c.publisher))
 		a := c.add(100)
 		o.record(c, a.Advertisement)
 		o.upload(c, a)
@@ -603,6 +602,45 @@ func TestBacklogWaitsForTheSlowestFollower(t *testing.T) {
 			follower.expect(true, additions...)
 		}
 		reader.expectSegments(c, 1)
+	})
+}
+
+// TestConcurrentUploadsDoNotOverflowTheSpool runs uploads that together have twice the size of the spool, and advance at the same rate.
+func TestConcurrentUploadsDoNotOverflowTheSpool(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const uploads, size, chunk = 10, 1000, 50
+		c, reader, follower := newPair(t)
+		reader.reader.Spool.SetCapacity(smallSpool)
+		var additions []addition
+		done := make(chan error, uploads)
+		for range uploads {
+			a := c.add(size)
+			additions = append(additions, a)
+			reader.record(c, a.Advertisement)
+			upload, err := reader.reader.Begin(c.publisher, a.CID)
+			storetest.Must(t, err)
+			go func() {
+				defer upload.Close()
+				var err error
+				for n := a.first; n < a.first+size; n += chunk {
+					err = errors.Join(err, upload.AwaitFollowers(t.Context()))
+					time.Sleep(10 * time.Millisecond)
+					err = errors.Join(err, upload.Put(storetest.MHs(n, chunk)))
+				}
+				done <- errors.Join(err, upload.Commit())
+			}()
+		}
+		for isDone := false; !isDone; {
+			time.Sleep(time.Second)
+			synctest.Wait()
+			isDone = len(done) == uploads
+			storetest.Must(t, reader.s.Sync())
+			follower.follow(c, reader)
+		}
+		for range uploads {
+			storetest.Must(t, <-done)
+		}
+		follower.expect(true, additions...)
 	})
 }
 
