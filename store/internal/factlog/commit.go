@@ -61,7 +61,7 @@ func (t *Tx) commit() error {
 // countLive updates the number of live items in an entry's segment.
 func (t *Tx) countLive(e *entry) {
 	isLive := e.IsItem() && !e.deleted
-	if isLive == e.counted || t.isVoid(e.Name.Segment) {
+	if isLive == e.counted || t.isVoid(t.segment(e.local.Segment).ID) { // a deleted segment is void, even after a Release has ended
 		return
 	}
 	if live := &t.changeSegment(e.local.Segment).Live; isLive {
