@@ -220,7 +220,7 @@ func (w *world) losesNothing(step func()) error {
 // knownMigrated reports whether an item is migrated, and the log has its ledger. If that was lost with all owners, the content is
 // stored a second time.
 func knownMigrated(c Chain, item Entry) bool {
-	return item.Migrated() && c.Ledgers[item.Migration.Sources[0].Ledger] != nil
+	return item.Migrated() && c.Ledgers[item.Migration.Source.Ledger] != nil
 }
 
 // checkStore checks that a reader may store an addition.

@@ -6,9 +6,9 @@ import (
 	"slices"
 )
 
-// An old store has neither the CIDs of its content, nor the links and contexts of its advertisements. Five rules make up for that:
+// An old store has neither the CIDs of its content, nor the links and contexts of its advertisements. Seven rules make up for that:
 //
-//  1. A migrated item contains an addition if the ledger of one of its records has applied the addition within that record's span,
+//  1. A migrated item contains an addition if the ledger of its record has applied the addition within that record's span,
 //     and the contexts are equal. The reader does not store such an addition again.
 //  2. A migrated item's position is that of the newest read advertisement that it is known to contain. Until there is one, only the
 //     removals of walks that started after the last write follow it.
@@ -17,6 +17,9 @@ import (
 //     removals that the store has applied above them.
 //  4. The floor applies only while the conversion accounts for all content below it; see floorOf.
 //  5. A conversion is written at the time of the last write, so a later expiry, Reset or description overrides it.
+//  6. If several stores have the same record, the item is that of the store with the highest checkpoint. The others may have missed a
+//     removal, after which the same multihashes were added again.
+//  7. A store's ledger is omitted if a preceding store has the same checkpoint and floor, and preceding stores have all of its records.
 
 // Outcome is what an old store has done with an advertisement.
 type Outcome int
@@ -54,7 +57,7 @@ type OldStore struct {
 	LastWrite  Time
 }
 
-// A Source is a record that has become part of a migrated item.
+// A Source is the record that a migrated item was made from.
 type Source struct {
 	Record
 	Ledger Name // the Inherited entry of the record's store
@@ -63,9 +66,9 @@ type Source struct {
 
 // Migration is the payload of the entries of a conversion. It is immutable.
 type Migration struct {
-	Sources []Source      // in the Stored entry of a migrated item, whose Ad has only a context
-	Ledger  Ledger        // in an Inherited entry
-	Floor   map[AdID]bool // in a Converted entry
+	Source *Source       // in the Stored entry of a migrated item, whose Ad has only a context
+	Ledger Ledger        // in an Inherited entry
+	Floor  map[AdID]bool // in a Converted entry
 }
 
 // Convert turns old stores into the disks of the given empty machines, one for each store. It needs no publisher, and moves no
@@ -95,50 +98,75 @@ func Convert(stores []OldStore, machines []*Machine) {
 		return e.Name
 	}
 
-	write(0, Entry{Op: Converted, Migration: &Migration{Floor: commonFloor(stores)}})
+	converted := &Migration{}
+	write(0, Entry{Op: Converted, Migration: converted})
 	type match struct {
-		sources []Source
+		source  Source
 		holders uint
 	}
 	var matches []match
+	var kept []OldStore // those whose ledgers are in the log
 	metadata, progress := map[int]AdID{}, map[int]int{}
-	for i, store := range stores {
-		ledger := write(0, Entry{Op: Inherited, Migration: &Migration{Ledger: store.Ledger}})
+	for _, i := range furthestFirst(stores) {
+		store := stores[i]
+		var unmatched []Record
 		for _, r := range store.Records {
-			j := slices.IndexFunc(matches, func(m match) bool {
-				return m.sources[0].Context == r.Context && m.sources[0].Digest == r.Digest
-			})
+			j := slices.IndexFunc(matches, func(m match) bool { return m.source.Context == r.Context && m.source.Digest == r.Digest })
 			if j < 0 {
-				j, matches = len(matches), append(matches, match{})
+				unmatched = append(unmatched, r)
+			} else {
+				matches[j].holders |= 1 << i
 			}
-			source := Source{r, ledger, store.Ledger.keyAt(r.Last)}
-			if broken == "position of the record" {
-				source.Newest = slices.Max(slices.Collect(maps.Keys(store.Ledger)))
-			}
-			if len(matches[j].sources) == 0 || broken != "placed by all of its records" {
-				matches[j].sources = append(matches[j].sources, source)
-			}
-			matches[j].holders |= 1 << i
 			// The store that has come furthest is the best guess. The reader corrects it if the publisher is alive.
 			if len(store.Ledger) > progress[r.Context] {
 				metadata[r.Context], progress[r.Context] = r.Metadata, len(store.Ledger)
 			}
 		}
+		if len(unmatched) == 0 && slices.ContainsFunc(kept, store.isLevelWith) {
+			continue
+		}
+		kept = append(kept, store)
+		ledger := write(0, Entry{Op: Inherited, Migration: &Migration{Ledger: store.Ledger}})
+		for _, r := range unmatched {
+			source := Source{r, ledger, store.Ledger.keyAt(r.Last)}
+			if broken == "position of the record" {
+				source.Newest = slices.Max(slices.Collect(maps.Keys(store.Ledger)))
+			}
+			matches = append(matches, match{source, 1 << i})
+		}
 	}
+	converted.Floor = commonFloor(kept)
 	for _, m := range matches {
-		context := m.sources[0].Context
+		context := m.source.Context
 		write(m.holders, Entry{
 			Op: Stored, Ad: Ad{Context: context}, Position: Position{Seen: at}, Metadata: metadata[context],
-			Migration: &Migration{Sources: m.sources},
+			Migration: &Migration{Source: &m.source},
 		})
 	}
-	for _, id := range rejected(stores) {
+	for _, id := range rejected(kept) {
 		write(0, Entry{Op: Waived, Ad: Ad{ID: id}})
 	}
 	for _, m := range machines {
 		m.Owner = true
 		m.applyOwnLog()
 	}
+}
+
+// furthestFirst returns the indexes of some stores, in descending order of their checkpoints.
+func furthestFirst(stores []OldStore) (order []int) {
+	for i := range stores {
+		order = append(order, i)
+	}
+	if broken != "placed by the furthest store" {
+		height := func(i int) int { return stores[i].Ledger[stores[i].Checkpoint].Local }
+		slices.SortStableFunc(order, func(i, j int) int { return cmp.Compare(height(j), height(i)) })
+	}
+	return order
+}
+
+// isLevelWith reports whether two stores have the same checkpoint and the same floor.
+func (s OldStore) isLevelWith(other OldStore) bool {
+	return s.Checkpoint == other.Checkpoint && maps.Equal(commonFloor([]OldStore{s}), commonFloor([]OldStore{other}))
 }
 
 func (l Ledger) keyAt(local int) AdID {
@@ -215,8 +243,8 @@ func floorOf(entries []Entry) map[AdID]bool {
 	return floor
 }
 
-// Migrated reports whether an item consists of old records.
-func (e Entry) Migrated() bool { return e.Migration != nil && len(e.Migration.Sources) > 0 }
+// Migrated reports whether an item was an old record.
+func (e Entry) Migrated() bool { return e.Migration != nil && e.Migration.Source != nil }
 
 // Contains reports whether an item is known to have the content of an advertisement. A refill of that advertisement goes to such an item.
 func (c Chain) Contains(item Entry, ad Ad) bool {
@@ -226,18 +254,17 @@ func (c Chain) Contains(item Entry, ad Ad) bool {
 	if ad.Kind != Add || ad.Context != item.Ad.Context {
 		return false
 	}
-	return slices.ContainsFunc(item.Migration.Sources, func(s Source) bool {
-		row := c.Ledgers[s.Ledger][ad.ID]
-		applied := row.Outcome == Applied || (row.Outcome != 0 && broken == "contains only what was applied")
-		inSpan := (s.First <= row.Local && row.Local <= s.Last) || broken == "contains only its span"
-		return applied && inSpan
-	})
+	s := item.Migration.Source
+	row := c.Ledgers[s.Ledger][ad.ID]
+	applied := row.Outcome == Applied || (row.Outcome != 0 && broken == "contains only what was applied")
+	inSpan := (s.First <= row.Local && row.Local <= s.Last) || broken == "contains only its span"
+	return applied && inSpan
 }
 
 // migratedPosition returns the highest position of the read advertisements that are known to be in a migrated item.
 func (c Chain) migratedPosition(item Entry) (highest Position, found bool) {
 	for id, ad := range c.Ads {
-		newest := slices.ContainsFunc(item.Migration.Sources, func(s Source) bool { return s.Newest == id })
+		newest := item.Migration.Source.Newest == id
 		known := (newest && broken != "placed by its newest addition") || (c.Contains(item, ad) && broken != "placed by any addition")
 		if known && (!found || c.Positions[id].Compare(highest) > 0) {
 			highest, found = c.Positions[id], true

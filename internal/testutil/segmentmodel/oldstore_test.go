@@ -111,7 +111,7 @@ func (w *world) convert(stores []OldStore, members []*member) {
 // content returns the additions whose multihashes an item really has.
 func (w *world) content(item Entry) []AdID {
 	if item.Migrated() {
-		return w.digests[item.Migration.Sources[0].Digest]
+		return w.digests[item.Migration.Source.Digest]
 	}
 	return []AdID{item.Ad.ID}
 }

@@ -109,7 +109,7 @@ var scenarios = map[string]func() *scenario{
 		}
 		return s
 	},
-	"placed by all of its records": func() *scenario {
+	"placed by the furthest store": func() *scenario {
 		s := newScenario("ara")
 		behind, ahead := s.store("+"), s.store("+++")
 		behind.Records[0].Digest = ahead.Records[0].Digest // both additions have the same multihashes
