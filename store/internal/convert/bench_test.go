@@ -11,6 +11,7 @@ import (
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
+	"github.com/signpost-index/signpost/store/internal/convert"
 	"github.com/signpost-index/signpost/store/internal/engine"
 	"github.com/signpost-index/signpost/store/internal/records"
 	"github.com/signpost-index/signpost/store/internal/storetest"
@@ -74,4 +75,31 @@ func directoryBytes(dir string) (bytes int64) {
 		return nil
 	})
 	return bytes
+}
+
+// BenchmarkScan computes the digests of a store on disk that has b.N postings, in records of the given size, and then names its items. It
+// reports the time of the scan for each posting, and that of the naming for each item. Run it with -benchtime 5000000x.
+func BenchmarkScan(b *testing.B) {
+	for _, size := range []uint64{100, 10_000} {
+		b.Run(fmt.Sprint(size), func(b *testing.B) {
+			cfg := engine.Config{Dir: b.TempDir(), ReserveBytes: -1, PoolMember: true}
+			old, chain := storetest.OpenWith(b, cfg), storetest.NewChain("publisher", "provider")
+			items := 0
+			for first := uint64(0); first < uint64(b.N); first += size {
+				mhs := storetest.MHs(first, min(size, uint64(b.N)-first))
+				storetest.Write(b, old, chain.Next(fmt.Sprint(first), "metadata"), storetest.Content, mhs...)
+				items++
+			}
+			storetest.Must(b, records.On(old).Compact(b.Context()), old.EmptyLog(b.Context()), old.Close())
+			_, reader := storetest.OpenReader(b, cfg)
+			member := convert.NewStore(reader.Logs)
+
+			b.ResetTimer()
+			storetest.Must(b, member.Scan(b.Context()))
+			b.StopTimer()
+			start := time.Now()
+			storetest.Must(b, convert.Name(b.Context(), chain.Publisher, []convert.Member{member}))
+			b.ReportMetric(float64(time.Since(start).Nanoseconds())/float64(items), "naming-ns/item")
+		})
+	}
 }

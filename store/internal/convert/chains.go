@@ -24,9 +24,10 @@ func (t *step) convertChain(k, _ []byte) error {
 	plan := t.c.plans[publisher]
 	t.write(publisher, func(log *factlog.Tx) {
 		at := plan.Checkpoint
-		if at.Ad.Defined() && log.Head.Inherited.IsZero() { // its ledger row is missing, or belongs to another publisher
+		hasEntry := !log.Head.Ledgers.Checkpoint(t.c.progress.Ledger).IsZero()
+		if at.Ad.Defined() && !hasEntry { // its ledger row is missing, or belongs to another publisher
 			log.Write(facts.Entry{
-				Op: facts.Inherited, Ad: t.c.adID(at.Ad), Outcome: facts.Unknown, Position: facts.InheritedPosition(uint64(at.Pos)),
+				Op: facts.Inherited, Ad: t.c.adID(at.Ad), Outcome: facts.Unknown, Position: t.c.position(at.Pos),
 				EndsWalk: at.Pos <= plan.Floor, IsCheckpoint: true,
 			})
 		}
@@ -37,6 +38,12 @@ func (t *step) convertChain(k, _ []byte) error {
 	})
 	if err := t.SetRequests(publisher, rows.Requests{}); err != nil {
 		return err
+	}
+	if t.c.isPoolMember() && t.Publisher(publisher).Assignment.Role == rows.RoleHolder {
+		// That role would make the store refuse new content, although the planner may now choose it as the reader.
+		if err := t.Unassign(publisher); err != nil {
+			return err
+		}
 	}
 	if t.Publisher(publisher).Known {
 		p := t.ChangePublisher(publisher)
@@ -66,14 +73,29 @@ func (t *step) deleteChainRows() (err error) {
 // resumeRequests is the last phase. It is idempotent, and works through the reader, so that the reader reports each publisher's progress.
 func (c *converter) resumeRequests() error {
 	for _, publisher := range c.reader.Logs.Publishers() {
-		if publisher == rows.Imported {
+		if publisher == rows.Imported || c.reader.Logs.Head(publisher).IsUnnamed {
 			continue
 		}
 		if err := c.resumeRequestsOf(publisher, c.plans[publisher]); err != nil {
 			return err
 		}
+		if err := c.awaitNames(publisher); err != nil {
+			return err
+		}
 	}
 	return nil
+}
+
+// awaitNames closes a pool member's log to all changes but those of Name.
+func (c *converter) awaitNames(publisher peer.ID) error {
+	if !c.isPoolMember() {
+		return nil
+	}
+	_, err := c.reader.Logs.Update("finish the conversion of", publisher, func(log *factlog.Tx) error {
+		log.Head.IsUnnamed = true
+		return nil
+	})
+	return err
 }
 
 func (c *converter) resumeRequestsOf(publisher peer.ID, plan rows.ChainPlan) error {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
+	"github.com/signpost-index/signpost/internal/content/facts"
 	"github.com/signpost-index/signpost/store/internal/engine"
 	"github.com/signpost-index/signpost/store/internal/factlog"
 	"github.com/signpost-index/signpost/store/internal/reconcile"
@@ -117,7 +118,8 @@ func (c *converter) run(started bool) error {
 		if c.s.Incarnation != incarnation { // the recovery may have lost what the reader has written
 			return engine.ErrFailed
 		}
-		return errors.Join(t.DeletePrefix([]byte(rows.PrefixChainPlan)), saveProgress(t, rows.Conversion{Phase: rows.Converted}))
+		c.progress.Phase = rows.Converted
+		return errors.Join(t.DeletePrefix([]byte(rows.PrefixChainPlan)), saveProgress(t, c.progress))
 	})
 }
 
@@ -165,13 +167,24 @@ func (c *converter) start(ctx context.Context) error {
 		return err
 	}
 	c.progress = rows.Conversion{LastWrite: found.lastWrite, Salt: rand.Uint64()}
+	if c.s.Config.PoolMember {
+		c.progress.Ledger = 1 + rand.N(rows.MaxLedgerID)
+	}
 	_, err = c.s.Update(func(t *state.Tx) error { return saveProgress(t, c.progress) })
 	return err
 }
 
-func (c *converter) stepRows() int {
-	if c.s.Config.StepAds > 0 {
-		return c.s.Config.StepAds
+func (c *converter) isPoolMember() bool { return c.progress.Ledger != 0 }
+
+// position converts one of the old store's positions.
+func (c *converter) position(old rows.Position) facts.Position {
+	return c.progress.Ledger.Position(old)
+}
+
+// rowsPerStep returns the number of rows that one transaction converts, and that one page lists.
+func rowsPerStep(s *state.State) int {
+	if s.Config.StepAds > 0 {
+		return min(s.Config.StepAds, stepRows)
 	}
 	return stepRows
 }
@@ -203,7 +216,7 @@ func (c *converter) takeStep(st *state.Tx) error {
 	var last []byte
 	count, size := 0, 0
 	err := engine.Scan(c.s.Rows, from, rows.KeyEnd([]byte(phase.prefix)), func(k, v []byte) error {
-		if count == c.stepRows() || size >= stepBytes {
+		if count == rowsPerStep(c.s) || size >= stepBytes {
 			return engine.ErrStop
 		}
 		last = append(last[:0], k...)

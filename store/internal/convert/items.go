@@ -66,8 +66,8 @@ func (t *step) convertRecord(k, v []byte) error {
 	return records.NormalizeRecord(t.Tx, id, rec, isItem)
 }
 
-// addItem writes the Stored entry of a generation, and reports whether it has. It does not if lookups ignore the generation, because its
-// record has no metadata, or if it has only the postings of an unfinished advertisement.
+// addItem makes a generation an item, which in a pool gets its name later, and reports whether it has. It does not if lookups ignore the
+// generation, because its record has no metadata, or if it has only the postings of an unfinished advertisement.
 func (t *step) addItem(rec rows.Record, gen rows.Generation) (bool, error) {
 	provider, providerErr := t.peerOf(rec.Provider)
 	publisher, err := t.peerOf(gen.Publisher)
@@ -77,13 +77,25 @@ func (t *step) addItem(rec rows.Record, gen rows.Generation) (bool, error) {
 	if uncommitted, err := t.isUncommitted(publisher, gen); err != nil || uncommitted {
 		return false, err
 	}
-	id := t.c.syntheticID(gen.ID)
-	e := facts.Entry{
-		Op: facts.Stored, Migrated: true, Ad: id, Source: id, Context: t.State.KeySecret.ContextKey(provider, rec.ContextID),
-		Position: facts.InheritedPosition(uint64(gen.Last)), Multihashes: gen.Postings,
+	context, position := t.State.KeySecret.ContextKey(provider, rec.ContextID), t.c.position(gen.Last)
+	if t.c.isPoolMember() {
+		item := rows.OldItem{Publisher: gen.Publisher, Context: context, Record: gen.ID, Position: position}
+		err = t.Set(item.UnscannedKey(), rows.Encode(&item))
+		t.write(publisher, func(log *factlog.Tx) { log.Head.IsConverted = true }) // the log must exist, even without any entries
+	} else {
+		e := storedEntry(t.c.progress.Salt+gen.ID, context, position, gen.Postings)
+		t.write(publisher, func(log *factlog.Tx) { log.WriteItem(e, gen.ID) })
 	}
-	t.write(publisher, func(log *factlog.Tx) { log.WriteItem(e, gen.ID) })
-	return true, t.shareProvider(publisher, provider)
+	return true, errors.Join(err, t.shareProvider(publisher, provider))
+}
+
+// storedEntry returns the entry of a migrated item. serial becomes its advertisement ID, of which facts.AdID.Synthetic keeps seven bytes.
+// Consecutive items should have consecutive serials from a random start, which makes their index rows cheap to write and store.
+func storedEntry(serial uint64, context facts.ContextKey, position facts.Position, multihashes uint64) facts.Entry {
+	var id facts.AdID
+	binary.BigEndian.PutUint64(id[facts.HashBytes-8:], serial)
+	id = id.Synthetic()
+	return facts.Entry{Op: facts.Stored, Migrated: true, Ad: id, Source: id, Context: context, Position: position, Multihashes: multihashes}
 }
 
 // isUncommitted reports whether a generation was created for an advertisement that is still unfinished. Only a commit counts postings,
@@ -97,13 +109,6 @@ func (t *step) isUncommitted(publisher peer.ID, gen rows.Generation) (bool, erro
 	}
 	isDone, err := t.Has(rows.PeerPosKey(rows.PrefixAbove, publisher, gen.First))
 	return !isDone, err
-}
-
-// syntheticID returns the advertisement ID of the item with a record ID. Record IDs are far below 2^56, so the seven bytes that
-// facts.AdID.Synthetic keeps are unique. Consecutive records get consecutive IDs, which makes their index rows cheap to write and store.
-func (c *converter) syntheticID(record uint64) (id facts.AdID) {
-	binary.BigEndian.PutUint64(id[facts.HashBytes-8:], c.progress.Salt+record)
-	return id.Synthetic()
 }
 
 func (t *step) peerOf(number uint32) (peer.ID, error) { return t.State.Peers.Name(t.Batch, number) }

@@ -34,7 +34,7 @@ func (t *step) convertLedgerRow(k, v []byte) error {
 	}
 	plan, id := t.c.plans[publisher], idOfLedgerKey(k)
 	e := facts.Entry{
-		Op: facts.Inherited, Ad: id, Reason: w.Reason, StoredAt: timeOf(w.Time), Position: facts.InheritedPosition(uint64(w.Pos)),
+		Op: facts.Inherited, Ad: id, Reason: w.Reason, StoredAt: timeOf(w.Time), Position: t.c.position(w.Pos),
 		EndsWalk: w.Pos <= plan.Floor, IsCheckpoint: w.Pos == plan.Checkpoint.Pos && id == t.c.adID(plan.Checkpoint.Ad),
 	}
 	if e.Outcome, err = t.outcomeOf(publisher, id, w); err != nil {

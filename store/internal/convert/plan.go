@@ -101,7 +101,7 @@ func (c *converter) survey() (*survey, error) {
 
 // writePlans stores the plan of each chain.
 func (c *converter) writePlans(chains map[peer.ID]*oldChain) error {
-	for publishers := range slices.Chunk(slices.Collect(maps.Keys(chains)), c.stepRows()) {
+	for publishers := range slices.Chunk(slices.Collect(maps.Keys(chains)), rowsPerStep(c.s)) {
 		_, err := c.s.Update(func(t *state.Tx) error {
 			for _, publisher := range publishers {
 				chain := chains[publisher]

@@ -61,10 +61,10 @@ func (t *step) restoreProviders() (err error) {
 func (t *step) registration(publisher, provider peer.ID, w *rows.Provider) facts.Entry {
 	p := &facts.Provider{ID: provider, LastAd: w.LastAd, LastAdTime: timeOf(w.LastAdTime), Addrs: w.Addrs}
 	if w.Last.Publisher == publisher {
-		p.Last = facts.Origin{Ad: t.c.adID(w.LastAd), Position: facts.InheritedPosition(uint64(w.Last.Pos))}
+		p.Last = facts.Origin{Ad: t.c.adID(w.LastAd), Position: t.c.position(w.Last.Pos)}
 	}
 	if w.AddrsFrom.Publisher == publisher {
-		p.AddrsFrom.Position = facts.InheritedPosition(uint64(w.AddrsFrom.Pos))
+		p.AddrsFrom.Position = t.c.position(w.AddrsFrom.Pos)
 	}
 	return facts.Entry{Op: facts.Registered, Provider: p}
 }
@@ -83,7 +83,7 @@ func (t *step) convertExtension(k, v []byte) error {
 		return nil
 	}
 	x := &facts.Extension{Provider: provider, ContextID: contextID, Override: w.Set.Override}
-	x.From.Position = facts.InheritedPosition(uint64(w.Pos))
+	x.From.Position = t.c.position(w.Pos)
 	for _, p := range w.Set.Providers {
 		x.Providers = append(x.Providers, facts.ExtendedProvider(p))
 	}

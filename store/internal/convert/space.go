@@ -12,6 +12,8 @@ const (
 	// These are the estimated bytes by which a store grows for each item and each ledger row. BenchmarkConvert measures their sum.
 	itemBytes    = 70
 	outcomeBytes = 30
+	// oldItemBytes is the size of the row that an item has in a pool until it is named.
+	oldItemBytes = 80
 	// Rows that are not compacted yet take up to twice the growth again. In a large store, the upper levels of the database limit that.
 	maxWorkingBytes = 512 << 20
 )
@@ -30,6 +32,9 @@ func (c *converter) checkSpace(outcomes uint64) error {
 		return nil
 	})
 	growth := items*itemBytes + outcomes*outcomeBytes
+	if cfg.PoolMember {
+		growth += items * oldItemBytes
+	}
 	needed := growth + min(2*growth, maxWorkingBytes+growth/4)
 	if err != nil || usage.AvailBytes >= needed {
 		return err

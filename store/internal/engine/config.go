@@ -46,6 +46,9 @@ type Config struct {
 	// Segments selects the unreleased format in which the store keeps a log of facts for each publisher (doc/engineers/segments.md).
 	// Open then converts a directory of an older format, which cannot be undone.
 	Segments bool
+	// PoolMember makes that conversion leave the store's records without names, until the members of its pool have agreed on them; see
+	// package convert. It has no effect once a conversion has started.
+	PoolMember bool
 
 	Tuning // for tests
 }

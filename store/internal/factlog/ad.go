@@ -41,7 +41,7 @@ type adState struct {
 
 	Items     []Item       // oldest first
 	Waiver    *facts.Entry // nil unless the advertisement is waived
-	Inherited *facts.Entry // nil unless a store of an older format knew the advertisement
+	Inherited *facts.Entry // nil unless a store of an older format knew the advertisement; see foldInherited
 	Time      segment.Time // that of the newest entry about the advertisement
 
 	Body        *facts.Body // nil if it has been dropped
@@ -50,7 +50,7 @@ type adState struct {
 
 	placedBy  *entry // the Read entry that has the lowest position
 	decidedBy *entry // the newest waiver or Requeued entry that no Reset has cancelled
-	isFloor   bool   // an Inherited entry ends walks here
+	isFloor   bool   // the Inherited entries end walks here
 }
 
 // Item is a live item.
@@ -61,13 +61,13 @@ type Item struct {
 	Migrated bool
 }
 
-// foldAd derives the state of an advertisement from its entries. The times are those of rows.LogHead.
-func foldAd(entries []*entry, reset, cancelled segment.Time) (a adState) {
+// foldAd derives the state of an advertisement from its entries. The other arguments are those of rows.LogHead.
+func foldAd(entries []*entry, reset, cancelled segment.Time, ledgers rows.Ledgers) (a adState) {
+	a.Inherited, a.isFloor = foldInherited(entries, reset, ledgers)
 	for _, e := range entries {
 		a.cid = cmp.Or(a.cid, e.CID)
 		if e.Op == facts.Inherited {
-			a.Inherited, a.Time = &e.Entry, max(a.Time, e.StoredAt)
-			a.isFloor = a.isFloor || e.EndsWalk && e.Time > reset
+			a.Time = max(a.Time, e.StoredAt)
 		} else {
 			a.Time = max(a.Time, e.Time)
 		}
@@ -79,6 +79,7 @@ func foldAd(entries []*entry, reset, cancelled segment.Time) (a adState) {
 		case e.Op == facts.Read:
 			a.addRead(e)
 		case !e.IsWaiver() && e.Op != facts.Requeued:
+		case e.Op == facts.Inherited && &e.Entry != a.Inherited:
 		case e.Time > cancelled && (a.decidedBy == nil || e.Compare(&a.decidedBy.Entry) > 0):
 			a.decidedBy = e
 		}
@@ -143,7 +144,7 @@ func (t *Tx) loadAd(id facts.AdID) *Ad {
 	for _, name := range a.row.Entries {
 		a.entries = append(a.entries, t.indexedEntry(name))
 	}
-	a.adState = foldAd(a.entries, a.row.Reset, t.Head.Cancelled)
+	a.adState = foldAd(a.entries, a.row.Reset, t.Head.Cancelled, t.Head.Ledgers)
 	a.counted, a.hadUpload, a.hadDuplicates = a.isCounted(), a.row.Upload.Record != 0, len(a.Items) > 1
 	a.places = a.wantedPlaces()
 	a.queued = a.queuePlace(a.row.Queue)
@@ -158,7 +159,7 @@ func (t *Tx) refresh(a *Ad) {
 		a.row = rows.AdIndex{Reset: t.Head.Reset}
 		a.queued, a.counted = queuePlace{}, false
 	}
-	a.adState = foldAd(a.entries, t.Head.Reset, t.Head.Cancelled)
+	a.adState = foldAd(a.entries, t.Head.Reset, t.Head.Cancelled, t.Head.Ledgers)
 	if a.counted != a.isCounted() {
 		a.counted = !a.counted
 		adjust(&t.Head.Ads, a.counted)

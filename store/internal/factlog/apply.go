@@ -52,7 +52,7 @@ func (t *Tx) apply(e *entry) {
 	case facts.Read:
 		t.applyRead(e)
 	case facts.Stored:
-		t.Head.IsConverted = t.Head.IsConverted || e.Migrated
+		t.noteLedger(&e.Entry)
 		if !e.Dead {
 			t.list(e)
 		}
@@ -62,16 +62,14 @@ func (t *Tx) apply(e *entry) {
 	case facts.Killed:
 		t.applyKilled(e.Target)
 	case facts.Adopted:
+		t.noteLedger(&e.Entry)
 		t.applyAdopted(e)
 	case facts.Reset:
 		t.applyReset(e)
 	case facts.Waived, facts.Requeued:
 		t.list(e)
 	case facts.Inherited:
-		t.Head.IsConverted = true
-		if e.IsCheckpoint {
-			t.Head.Inherited = e.Ad
-		}
+		t.noteLedger(&e.Entry)
 		t.list(e)
 	case facts.Registered, facts.Extended:
 		t.applySubject(e)

@@ -93,14 +93,6 @@ func (c *Context) OldestItem() (segment.Name, facts.AdID) {
 	return item.Name, item.Ad
 }
 
-// ItemFrom returns the advertisement of the oldest item at or above a position, or nil if there is none.
-func (c *Context) ItemFrom(p facts.Position) *Ad {
-	if m, found := c.ceiling(rows.Items, p); found {
-		return c.t.Ad(c.t.indexedEntry(m.Name).Ad)
-	}
-	return nil
-}
-
 // HasRemovedItem reports whether a removal follows the oldest item.
 func (c *Context) HasRemovedItem() bool {
 	return c.Items() > 0 && c.IsRemoved(c.row.Classes[rows.Items].First.Position)

@@ -11,7 +11,7 @@ import (
 // the time that was passed to Forget, so the caller must know that no other member can still send older segments.
 func (c *Store) DeleteIfEmpty(st *state.Tx, publisher peer.ID) (bool, error) {
 	l := c.logs[publisher]
-	if l == nil || len(l.segments) > 0 {
+	if l == nil || len(l.segments) > 0 || l.head.IsUnnamed {
 		return l == nil, nil
 	}
 	st.After(func() { delete(c.logs, publisher) })

@@ -39,6 +39,7 @@
 //	outgoing.go  the source's side of a copy; incoming.go has the target's
 //	runs.go      the sender's side of the stream of new items; arrival.go has the follower's
 //	drop.go      withdrawing and deleting segments or the log
+//	naming.go    a converted log whose old records are becoming items; migrated.go has what concerns those items afterwards
 //
 // # Staying small
 //

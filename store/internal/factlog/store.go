@@ -17,8 +17,9 @@ import (
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// ErrBusy means that a log cannot accept a change until the upkeep has finished deleting a part of it.
-var ErrBusy = errors.New("the publisher's log is being deleted")
+// ErrBusy means that a log cannot accept a change until the upkeep has finished deleting a part of it, or until its migrated items have
+// their names.
+var ErrBusy = errors.New("the publisher's log is being deleted or migrated")
 
 // ErrNotOwner means that a store may not write entries, because it is a holder or has withdrawn its promise to keep the log.
 var ErrNotOwner = errors.New("the store does not own the publisher's log")
@@ -257,6 +258,13 @@ func (c *Store) updateNow(operation string, publisher peer.ID, fn func(*Tx) erro
 
 // UpdateIn is like Update, as part of a larger transaction. That transaction may call it only once for each publisher.
 func (c *Store) UpdateIn(st *state.Tx, publisher peer.ID, fn func(*Tx) error) error {
+	if l := c.logs[publisher]; l != nil && l.head.IsUnnamed {
+		return ErrBusy
+	}
+	return c.updateIn(st, publisher, fn)
+}
+
+func (c *Store) updateIn(st *state.Tx, publisher peer.ID, fn func(*Tx) error) error {
 	l := c.logs[publisher]
 	if l == nil {
 		number, err := st.MakeNumber(publisher)

@@ -18,6 +18,8 @@ import (
 // exception. Of two concurrent entries about a provider, the later one wins, although it may come from an older advertisement. Only an
 // owner that receives both can notice that, because the loser is then deleted. That owner writes the right value again.
 //
+// The entries of a store that was converted late also need an immediate reaction; see hasLateConversion.
+//
 // progress is that of the sender, and may be nil. The store takes it unless it has entries that the sender does not.
 func (r *Reader) Follow(publisher peer.ID, have segment.Lengths, entries []facts.Entry, progress *facts.Progress) (engine.Seq, error) {
 	return r.FollowWithItems(publisher, have, entries, progress, &factlog.Delivery{})
@@ -45,12 +47,16 @@ func (r *Reader) FollowWithItems(
 }
 
 func (t *tx) follow(have segment.Lengths, entries []facts.Entry, progress *facts.Progress, delivery *factlog.Delivery) error {
+	isLate := t.hasLateConversion(entries)
 	if err := t.Follow(have, entries); err != nil {
 		return err
 	}
 	t.added += t.Receive(delivery)
+	if isLate {
+		t.readAgain()
+	}
 	t.mergeDisplaced()
-	if progress == nil || !t.HasOnly(have, entries) {
+	if progress == nil || isLate || !t.HasOnly(have, entries) {
 		return nil
 	}
 	return t.Head.Reading.SetProgress(*progress)

@@ -75,6 +75,9 @@ func (t *tx) adopt(item *facts.Item) {
 		t.Write(facts.Entry{Op: facts.Killed, Item: stored.Name}) // the first such entry may be lost
 		return
 	case factlog.ItemUnknown:
+		if stored.Migrated && t.Head.Ads > 0 {
+			t.readAgain() // as for hasLateConversion
+		}
 		t.Write(facts.Entry{
 			Op: facts.Adopted, Item: stored.Name, StoredAt: stored.Time,
 			Ad: stored.Ad, Context: stored.Context, Position: stored.Position, Multihashes: stored.Multihashes, Migrated: stored.Migrated,

@@ -136,6 +136,7 @@ func (t *tx) read(ad Advertisement, isHead bool, registry *registry) (*factlog.A
 		t.Write(e)
 		t.retractEcho(a)
 		t.noteFork(a, ad.Previous)
+		t.noteStart(a)
 	} else {
 		t.Restore(a, ad.CID, ad.Previous, e.Body)
 	}
@@ -176,11 +177,11 @@ func (t *tx) findItem(a *factlog.Ad) {
 
 // reapply cancels the waiver of a verified advertisement, and asks for a refill of its item.
 func (t *tx) reapply(a *factlog.Ad) {
-	isMigrated := a.Waiver != nil && a.Waiver.Outcome == facts.Applied && t.migratedItemOf(a) != 0
+	isMigrated := a.Waiver != nil && a.Waiver.Outcome == facts.Applied && t.hasMigratedItem(a)
 	if a.Waiver != nil && !isMigrated {
 		t.Write(facts.Entry{Op: facts.Requeued, Ad: a.ID})
 	}
-	if a.Kind == facts.Addition && !t.IsSuperseded(a) && (isMigrated || localItem(a) != 0) {
+	if a.Kind == facts.Addition && !t.IsSuperseded(a) && (isMigrated && t.migratedItemOf(a) != 0 || localItem(a) != 0) {
 		a.SetRefilling(true)
 	}
 }
@@ -222,7 +223,7 @@ func (t *tx) placeOf(ad cid.Cid) facts.Position {
 	}
 	a := t.Peek(t.id(ad))
 	if !a.Read && a.Inherited != nil && t.Head.Reset < a.Inherited.Time {
-		return a.Inherited.Position
+		return t.inheritedPosition(a)
 	}
 	return cmp.Or(a.Position, a.Link())
 }

@@ -8,13 +8,16 @@ import (
 	"github.com/ipfs/go-cid"
 )
 
-// The keys of the conversion to the format with segments; see package convert. Only KeyConversion outlasts it.
+// The keys of the conversion to the format with segments; see package convert. Only KeyConversion outlasts it, and the naming
+// of the items that follows it in a pool.
 const (
 	PrefixConversion = 'V'
 
 	KeyConversion         = "V"  // Conversion
 	PrefixChainPlan       = "Vc" // Vc peer          ChainPlan; the peer ID has no length byte
 	PrefixMovedGeneration = "Vd" // Vd id8 num4 id8  a Generation whose key will be this one without the first byte
+	PrefixUnscanned       = "Vi" // Vi id8           OldItem, whose digest is incomplete
+	PrefixScanned         = "Vn" // Vn num4 hash10 digest16 id8  OldItem, by publisher, context and digest
 )
 
 // ConversionPhase is a phase of the conversion. The values are stored, and ascend in the order of the phases.
@@ -40,6 +43,7 @@ type Conversion struct {
 	From      []byte    // the key at which the phase continues; empty at its start
 	LastWrite time.Time // when the old store last changed a chain
 	Salt      uint64    // random, so that two stores give their items different synthetic IDs
+	Ledger    LedgerID  // not 0 if the store is a member of a pool
 }
 
 func (w *Conversion) fields(c *codec) {
@@ -48,6 +52,7 @@ func (w *Conversion) fields(c *codec) {
 	c.bytes(&w.From, maxRowString)
 	c.time(&w.LastWrite)
 	c.uvarint(&w.Salt)
+	w.Ledger.fields(c)
 }
 
 // ChainPlan is what the conversion has decided about one publisher's chain, before it deletes the rows that the decision is based on.
@@ -85,6 +90,8 @@ func CheckConversionRow(k, v []byte) (err error) {
 		_, err = Decode[ChainPlan](v)
 	case PrefixMovedGeneration:
 		_, _, err = DecodeGenerationRow(k[1:], v)
+	case PrefixUnscanned, PrefixScanned:
+		_, err = DecodeOldItem(k, v)
 	default:
 		err = fmt.Errorf("unknown row: %w", ErrCorrupt)
 	}

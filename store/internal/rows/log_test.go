@@ -58,8 +58,8 @@ func sampleLogRows() []Row {
 		}}),
 		&LogHead{},
 		&LogHead{
-			Forgotten: later, Purging: true, Purged: LogName{2, 300}, Reset: later, Cancelled: sampleBorn, Inherited: ad,
-			IsConverted: true, HasSynthetic: true, Refill: true,
+			Forgotten: later, Purging: true, Purged: LogName{2, 300}, Reset: later, Cancelled: sampleBorn,
+			Ledgers: Ledgers{}.With(7, ad).With(0, facts.AdID{}), IsUnnamed: true, IsConverted: true, HasSynthetic: true, Refill: true,
 			LastSegment: 300, Queued: [NumQueues]uint64{0, 1, 2, 3, 4}, Dirty: 5, Ads: 1 << 40,
 			Reading: Reading{
 				Newest: cidOf(1), NeedsHead: true, Checkpoint: cidOf(2), CheckpointTime: wall, Awaited: ad, IsContested: true,

@@ -83,7 +83,7 @@ func (w *LogEntry) fields(c *codec) {
 	case facts.Extended:
 		extensionFields(c, allocated(&w.Extension), born)
 	}
-	if w.Position.IsZero() || w.Position.IsInherited() {
+	if _, isInherited := LedgerOf(w.Position); isInherited || w.Position.IsZero() {
 		c.clock(&w.Time, born)
 	} else {
 		c.clock(&w.Time, w.Position.Seen) // a live advertisement is applied within milliseconds after its head was seen

@@ -45,12 +45,14 @@ type LogHead struct {
 	IsHolder, IsShedding bool
 	// IsLeaving is true if an owner no longer promises to keep the log.
 	IsLeaving bool
+	// IsUnnamed is true from the conversion of a pool member until its old records have become items. The log accepts no other change.
+	IsUnnamed bool
 	// Clock is the latest time that the store has learned other than from the last entry of a segment.
 	Clock segment.Time
 
 	Reset        segment.Time // the time of the newest Reset entry
 	Cancelled    segment.Time // the time of the newest Reset entry that cancels waivers
-	Inherited    facts.AdID   // the advertisement of the Inherited entry with IsCheckpoint; see also IsConverted
+	Ledgers      Ledgers      // those of the log's Inherited entries and migrated items
 	IsConverted  bool         // the log has Inherited entries or migrated items
 	HasSynthetic bool         // a Read entry since the last Reset has a synthetic ID and a context
 	// Refill is true if the items of this store are to be fetched again when their advertisements are read after a Reset.
@@ -153,7 +155,8 @@ func (w *LogHead) fields(c *codec) {
 	w.Purged.fields(c)
 	c.clock(&w.Reset, 0)
 	c.clock(&w.Cancelled, 0)
-	c.hash((*[facts.HashBytes]byte)(&w.Inherited))
+	c.flags(&w.IsUnnamed)
+	w.Ledgers.fields(c)
 	c.uint32(&w.LastSegment)
 	for queue := NotQueued + 1; queue < NumQueues; queue++ {
 		c.uvarint(&w.Queued[queue])

@@ -1,0 +1,85 @@
+package rows
+
+import (
+	"encoding/binary"
+
+	"github.com/signpost-index/signpost/internal/content/facts"
+	"github.com/signpost-index/signpost/internal/content/segment"
+)
+
+// Digest summarizes a set of postings. Their hashes are keyed, so a publisher cannot construct two sets with the same sum.
+type Digest struct {
+	Sum   uint64 // of the first 64 bits of each hash
+	Count uint64
+}
+
+// OldItem is the row of a generation that a pool member has converted, until the members have named all items of its publisher.
+type OldItem struct {
+	// These fields are in the key under PrefixScanned. The key under PrefixUnscanned has only Record.
+	Publisher uint32
+	Context   facts.ContextKey
+	Digest    Digest
+	Record    uint64 // the record ID in its postings
+
+	Position facts.Position
+	// Regions is the number of regions of the hash space that Digest includes so far. It is not stored under PrefixScanned.
+	Regions uint32
+	// Name and Time are those of the item's Stored entry, or zero if it has none yet.
+	Name segment.Name
+	Time segment.Time
+
+	IsScanned bool // the row is under PrefixScanned
+}
+
+// UnscannedKey returns the item's key under PrefixUnscanned.
+func (w *OldItem) UnscannedKey() []byte {
+	return binary.BigEndian.AppendUint64([]byte(PrefixUnscanned), w.Record)
+}
+
+// ScannedPrefix returns the prefix of a publisher's keys under PrefixScanned.
+func ScannedPrefix(publisher uint32) []byte {
+	return binary.BigEndian.AppendUint32([]byte(PrefixScanned), publisher)
+}
+
+// ScannedKey returns the item's key under PrefixScanned.
+func (w *OldItem) ScannedKey() []byte {
+	k := append(ScannedPrefix(w.Publisher), w.Context[:]...)
+	for _, n := range []uint64{w.Digest.Sum, w.Digest.Count, w.Record} {
+		k = binary.BigEndian.AppendUint64(k, n)
+	}
+	return k
+}
+
+// DecodeOldItem decodes a row under PrefixUnscanned or PrefixScanned.
+func DecodeOldItem(k, v []byte) (w OldItem, err error) {
+	c := &codec{b: k, reading: true}
+	w.IsScanned = string(c.consume(len(PrefixScanned))) == PrefixScanned
+	if w.IsScanned {
+		w.Publisher = uint32(c.uintPart(4))
+		c.hash((*[facts.HashBytes]byte)(&w.Context))
+		w.Digest.Sum = c.uintPart(8)
+		w.Digest.Count = c.uintPart(8)
+	}
+	w.Record = c.uintPart(8)
+	if err := c.keyEnd(); err != nil {
+		return w, err
+	}
+	err = decode(&w, v)
+	return w, err
+}
+
+func (w *OldItem) fields(c *codec) {
+	c.position(&w.Position, 0)
+	if w.IsScanned {
+		c.uint32(&w.Name.N)
+		c.clock(&w.Name.Segment.Born, 0)
+		c.uvarint(&w.Name.Segment.Nonce)
+		c.clock(&w.Time, w.Name.Segment.Born)
+		return
+	}
+	c.number(&w.Publisher)
+	c.hash((*[facts.HashBytes]byte)(&w.Context))
+	c.uvarint(&w.Digest.Sum)
+	c.uvarint(&w.Digest.Count)
+	c.uint32(&w.Regions)
+}
