@@ -1,6 +1,7 @@
 package convert_test
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -9,6 +10,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
@@ -21,6 +23,7 @@ import (
 	"github.com/signpost-index/signpost/store/internal/engine"
 	"github.com/signpost-index/signpost/store/internal/factlog"
 	"github.com/signpost-index/signpost/store/internal/rows"
+	"github.com/signpost-index/signpost/store/internal/state"
 	"github.com/signpost-index/signpost/store/internal/storetest"
 )
 
@@ -105,6 +108,21 @@ func TestLateStore(t *testing.T) {
 			p.check()
 			p.live()
 		})
+	}
+}
+
+func TestExpiryVoidsALateStore(t *testing.T) {
+	p := newPool(t, storetest.Rand(t))
+	p.publish("AB")
+	p.addStores("++")
+	late, expiry := p.nodes[0], segment.Time(time.Now().UnixMicro())
+	p.migrate(late)
+	must(late.reader.Logs.Update("forget", p.chain.publisher, func(tx *factlog.Tx) error {
+		tx.Forget(expiry)
+		return nil
+	}))
+	if report := late.report(); len(report.Segments) > 0 || p.postings() > 0 {
+		t.Errorf("got %d postings and the report %+v, want nothing after an expiry that follows the last write", p.postings(), report)
 	}
 }
 
@@ -318,10 +336,25 @@ func TestScanResumes(t *testing.T) {
 	for i, disk := range disks {
 		n.fs = disk
 		n.start()
+		if i%2 == 1 {
+			n.undoLastSavedDigest()
+		}
 		if got := scan(); !slices.Equal(got, want) {
 			t.Fatalf("disk %d of %d has the items %+v, want %+v", i, len(disks), got, want)
 		}
 	}
+}
+
+// undoLastSavedDigest leaves the rows as a crash between the transactions of the scan's first save would. No sync separates those.
+func (n *node) undoLastSavedDigest() {
+	n.must(n.s.ChangeNow("undo", func(t *state.Tx) error {
+		prefix := []byte(rows.PrefixUnscanned)
+		return engine.ScanBack(n.s.Rows, prefix, rows.KeyEnd(prefix), func(k, v []byte) error {
+			item := must(rows.DecodeOldItem(k, v))
+			item.Digest, item.Regions = rows.Digest{}, 0
+			return cmp.Or(t.Set(k, rows.Encode(&item)), engine.ErrStop)
+		})
+	}))
 }
 
 func TestDamagedStoreMigrates(t *testing.T) {
