@@ -46,6 +46,9 @@ func (ix *Indexer) openPoolMap() *poolmap.Keeper {
 }
 
 func (ix *Indexer) poolMapChanged() {
+	if ix.member != nil {
+		ix.member.MembersChanged()
+	}
 	ix.copier.Wake()
 	for publisher := range ix.poolMap.View().Boundaries() {
 		ix.store.ChangeLog.Note(publisher) // the layout of its role may have changed
@@ -191,6 +194,7 @@ func (ix *Indexer) newReplicaReporter() *replica.Reporter {
 		Store:    ix.store,
 		Restored: ix.restored,
 		Replicas: ix.poolMap.Replicas,
+		Member:   ix.member,
 
 		OthersMayHave: func(publisher peer.ID) bool { return ix.poolMap.View().MayHave(publisher) },
 	})
@@ -240,6 +244,7 @@ func (ix *Indexer) newIntake() *intake.Receiver {
 func (ix *Indexer) newReader() *reading.Reader {
 	return &reading.Reader{
 		Self: ix.id, Store: ix.store, Policy: ix.policy, Liveness: ix.liveness, Ingester: ix.ingester, Denylist: ix.cfg.Denylist,
+		Member: ix.member,
 	}
 }
 
@@ -300,6 +305,7 @@ func (ix *Indexer) newOperator() *maintenance.Operator {
 		Reconciler:     ix.reconciler,
 		PoolMap:        ix.poolMap,
 		Copier:         ix.copier,
+		Member:         ix.member,
 		Recent:         ix.recent,
 		Damage:         ix.damage,
 		Restored:       ix.restored,
@@ -336,6 +342,7 @@ func (ix *Indexer) newRoleKeeper() *poolapi.Keeper {
 		Replica:      ix.replica,
 		Reader:       ix.reader,
 		Repairer:     ix.repairer,
+		Member:       ix.member,
 		Damage:       ix.damage,
 		Rates:        &ix.rates,
 		Log:          ix.log,

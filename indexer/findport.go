@@ -9,6 +9,7 @@ import (
 	"github.com/signpost-index/signpost/api/find"
 	"github.com/signpost-index/signpost/indexer/internal/copies"
 	"github.com/signpost-index/signpost/indexer/internal/peersync"
+	"github.com/signpost-index/signpost/indexer/internal/replication"
 	"github.com/signpost-index/signpost/internal/cluster/discovery"
 	"github.com/signpost-index/signpost/internal/cluster/poolpolicy"
 	"github.com/signpost-index/signpost/internal/cluster/process"
@@ -109,7 +110,9 @@ func (ix *Indexer) shortfall() judge.Shortfall {
 // memberHandler serves the paths for the other members of a pool, and passes all other requests to next.
 func (ix *Indexer) memberHandler(ctx context.Context, next http.Handler) http.Handler {
 	h := api.Below(poolpolicy.Path, poolpolicy.Handler(ix.policy.Pool), ix.poolPolicy.Gate(next))
-	if len(ix.cfg.IndexSecret) > 0 { // without a secret, any client could compute the token
+	if ix.member != nil {
+		h = api.Below(replication.Prefix, protocol.Require(ix.member.Handler(ctx)), h)
+	} else if len(ix.cfg.IndexSecret) > 0 { // without a secret, any client could compute the token
 		h = api.Below(copies.Path, protocol.Require(ix.copier.Handler(ctx.Done())), h)
 		h = api.Below(peersync.Prefix, protocol.Require(ix.repairer.Handler(ctx.Done())), h)
 	}

@@ -56,6 +56,7 @@ import (
 	"github.com/signpost-index/signpost/indexer/internal/reading"
 	"github.com/signpost-index/signpost/indexer/internal/reconcile"
 	"github.com/signpost-index/signpost/indexer/internal/replica"
+	"github.com/signpost-index/signpost/indexer/internal/replication"
 	"github.com/signpost-index/signpost/indexer/internal/restore"
 	"github.com/signpost-index/signpost/ingest"
 	"github.com/signpost-index/signpost/ingest/ipnisync/ipnihttp"
@@ -101,7 +102,8 @@ type Indexer struct {
 	taken       atomic.Uint64 // multihashes per second over the last minute, as math.Float64bits
 	lookups     metrics.Lookups
 	rates       growth.Rates
-	since       time.Time // when Open was called
+	since       time.Time           // when Open was called
+	member      *replication.Member // nil unless the pool has segments
 	copier      *backfill.Copier
 	recent      *recent.Cache      // nil unless the indexer is a pool member with an index secret
 	repairer    *peersync.Repairer // nil if recent is nil
@@ -235,7 +237,9 @@ func (ix *Indexer) open() error {
 	ix.useSimulatedMachine()
 	ix.limitCaches()
 	st.PausesChains.Store(new(ix.disk.PausesChains))
+	ix.member = ix.newMember()
 	ix.ingester, err = ingest.Open(ingest.Config{
+		Peers:       ix.peers(),
 		Store:       st,
 		Dial:        func(ai peer.AddrInfo) (ingest.Publisher, error) { return ix.client.Publisher(ai) },
 		Allowance:   ix.cfg.PublisherAllowance,
@@ -258,6 +262,9 @@ func (ix *Indexer) open() error {
 	}
 	ix.closers = append(ix.closers, ix.ingester.Close)
 	ix.liveness.SetSyncer(ix.ingester)
+	if ix.member != nil {
+		ix.member.SetIngester(ix.ingester)
+	}
 	if ix.cfg.Gossip != nil {
 		cfg := *ix.cfg.Gossip
 		cfg.Registerer = ix.registry
@@ -360,7 +367,11 @@ func (ix *Indexer) Run(ctx context.Context) error {
 	serve(ix.cfg.Metrics, ix.board.Beside(scrape))
 	serve(ix.cfg.Mirror, ix.mirrorHandler)
 	g.Go(ix.afterPolicy(ctx, ix.ingester.Run))
-	g.Go(ix.afterPolicy(ctx, ix.copier.Run))
+	if ix.member != nil {
+		g.Go(ix.afterPolicy(ctx, ix.member.Run))
+	} else {
+		g.Go(ix.afterPolicy(ctx, ix.copier.Run))
+	}
 	g.Go(func() error { return ix.follower.Run(ctx) })
 	if len(ix.cfg.FollowOnly) > 0 {
 		g.Go(func() error { return ix.followOnly.awaitDecisions(ctx) })
@@ -369,6 +380,12 @@ func (ix *Indexer) Run(ctx context.Context) error {
 	g.Go(func() error { return ix.reconciler.Run(ctx) })
 	if ix.cfg.AssignedOnly {
 		g.Go(func() error { return ix.followPoolPolicy(ctx) })
+	}
+	if ix.member != nil {
+		g.Go(func() error {
+			return runPeriodically(ctx, restore.CatchUpInterval, func() { ix.restored.CatchUpWithOwners(ix.member) })
+		})
+	} else if ix.cfg.AssignedOnly {
 		g.Go(func() error {
 			return runPeriodically(ctx, backfill.AlignInterval, func() { ix.copier.AlignHeights(ctx) })
 		})

@@ -20,7 +20,7 @@ const recentDir = "recent"
 
 // openRecent returns nil if no other indexer could fetch the blocks.
 func (ix *Indexer) openRecent() *recent.Cache {
-	if !ix.cfg.AssignedOnly || len(ix.cfg.IndexSecret) == 0 {
+	if !ix.cfg.AssignedOnly || len(ix.cfg.IndexSecret) == 0 || ix.hasSegments() {
 		return nil
 	}
 	pool := recent.Pool{

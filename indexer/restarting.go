@@ -45,7 +45,7 @@ func (ix *Indexer) restartPool() restart.Pool {
 		Members:  ix.otherMembers,
 		Coverage: ix.admin.Coverage,
 		Held:     func() bool { return ix.disk.Frozen().By == admin.FrozenByMaintenance },
-		Copying:  ix.copier.IsCopying,
+		Copying:  func() bool { return ix.copier.IsCopying() || ix.member != nil && len(ix.member.Copies()) > 0 },
 		Allowed:  ix.policy.Replicates,
 		HTTP:     httpclients.Member(ix.cfg.host),
 		Log:      ix.log,
@@ -81,6 +81,9 @@ func (ix *Indexer) prepareRestart(ctx context.Context) {
 	if ix.replica.ReliableReplicas() < 2 {
 		ix.startHold(ctx)
 		return
+	}
+	if ix.member != nil {
+		ix.member.Resign()
 	}
 	_ = ix.ingester.Close() // it never fails
 	ix.store.SyncSoon()

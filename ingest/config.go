@@ -89,6 +89,8 @@ type Config struct {
 	// after a handoff then cannot be ended with Ingester.Skip, because the pool would conclude that this indexer has their content. It may
 	// be nil.
 	Shared func(publisher peer.ID) bool
+	// Peers is nil unless the indexer shares its logs of facts with the other members of a pool.
+	Peers Peers
 	// Allowance is the quota of each publisher.
 	Allowance Allowance
 	// Reached is called after each attempt to fetch a publisher's head. err is nil if the head was fetched and

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/ipfs/go-cid"
+	"github.com/libp2p/go-libp2p/core/peer"
 	"golang.org/x/sync/errgroup"
 
 	"github.com/signpost-index/signpost/ingest/schema"
@@ -23,6 +24,12 @@ import (
 // logFromHead walks back from a signed head to the first ad that the log knows.
 func (s *session) logFromHead(ctx context.Context, head *schema.SignedHead, t syncRequest) error {
 	reader := s.i.reader
+	if s.follows {
+		if !s.w.hasRead(head.Head) {
+			s.i.cfg.Peers.Forward(peer.AddrInfo{ID: s.publisher, Addrs: s.storedAddrs()}, head.Head)
+		}
+		return nil
+	}
 	if s.anythingLeft() {
 		s.feed.noteOnDisk() // a thaw and a requeue request a sync, which may have been merged with announces
 	}
@@ -115,6 +122,7 @@ func (w *walk) recordInLog(ctx context.Context, jobs []job, walkComplete bool) (
 		}
 		return nil, nil
 	}
+	s.w.setStuck(false)
 	ads, err := s.verifyAll(ctx, jobs)
 	if err != nil {
 		return nil, err

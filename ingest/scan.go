@@ -199,7 +199,7 @@ func (s *session) dueWalks() ([]store.Scan, error) {
 // runSyncRequest carries out the sync request t, and schedules a retry if the sync fails. It returns only errors that
 // end the session.
 func (s *session) runSyncRequest(ctx context.Context, t syncRequest) error {
-	announced := len(t.notices) > 0
+	announced, start := len(t.notices) > 0, time.Now()
 	err := s.syncToHead(ctx, &t)
 	if errors.Is(err, errMoved) {
 		s.w.requeue(t, time.Now())
@@ -209,10 +209,17 @@ func (s *session) runSyncRequest(ctx context.Context, t syncRequest) error {
 	if s.checkNotRecovered() != nil || ctx.Err() != nil {
 		err = context.Cause(ctx)
 	}
+	if errors.Is(err, errNotReading) {
+		s.w.requeue(t, time.Now())
+		return nil
+	}
 	if announced && (err == nil || errors.Is(err, ErrNotInChain) && !t.lagging) {
 		s.skipBackoff()
 	}
 	if err == nil {
+		if !s.follows {
+			s.st.synced.Store(&start)
+		}
 		s.w.headServed()
 		s.w.laggingHeads.End()
 		s.w.requestDone(t)

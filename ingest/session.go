@@ -61,6 +61,7 @@ type session struct {
 	st        *statusEntry
 	feed      *feed
 	repair    *repair // nil unless another replica stands in for the publisher
+	follows   bool    // another member reads the chain; see duty.go
 	// recovered is closed if the store recovers from a failure during the session. Recovery discards writes that were
 	// not durable, so what the session has read may no longer be true.
 	recovered <-chan struct{}
@@ -197,6 +198,13 @@ func (s *session) run(ctx context.Context) (out outcome) {
 		s.pub.Store(stored)
 	}
 	s.prefetcher = newPrefetcher(ctx, s)
+	if s.follows {
+		out.err = s.pollForReader(ctx)
+		s.prefetcher.cancel()
+		s.feed.stop()
+		s.st.end(out.err)
+		return out
+	}
 	hadBacklog := s.anythingLeft()
 	if !hadBacklog {
 		s.feed.noteEmptyBacklog()
@@ -316,7 +324,7 @@ func (s *session) quotaLanes() int {
 
 // addLanes starts more lanes (goroutines that apply ads) if there is work for them.
 func (s *session) addLanes(ctx context.Context) {
-	if s.pub.Load() == nil || s.repair != nil {
+	if s.pub.Load() == nil || s.repair != nil || s.follows {
 		return
 	}
 	s.mu.Lock()

@@ -190,6 +190,8 @@ type statusEntry struct {
 	unreachable atomic.Bool
 	downSince   atomic.Pointer[time.Time] // see Ingester.DownSince
 	addrs       addrState
+	stuck       atomic.Bool               // see Activity
+	synced      atomic.Pointer[time.Time] // likewise
 	// mirrorMisses is guarded by the lock of Ingester.mirrorGate.
 	mirrorMisses wasteBudget
 	// noteChange must be called after a change to awaited, ScanHistory or IndexTimes, which are in the indexer's report of its roles.

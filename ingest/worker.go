@@ -14,6 +14,7 @@ import (
 	"github.com/signpost-index/signpost/internal/base/text"
 	"github.com/signpost-index/signpost/internal/base/wait"
 	"github.com/signpost-index/signpost/internal/content/segment"
+	"github.com/signpost-index/signpost/internal/replicas/placement"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -329,6 +330,10 @@ func (w *worker) spreadPoll() {
 // work runs one session and records which work remains.
 func (w *worker) work() {
 	w.spreadPoll()
+	duty := w.duty()
+	if w.leaveToReader(duty) {
+		return
+	}
 	slots, unverified := w.i.slots, w.i.isUnverified(w.publisher)
 	if unverified {
 		if !w.admit() {
@@ -346,7 +351,9 @@ func (w *worker) work() {
 	growStack()
 	start := time.Now()
 	w.setInterrupt(interrupt)
+	duty = w.duty() // a later change interrupts the session
 	s := w.i.newSession(w, seat.expired)
+	s.follows = duty == placement.Follow
 	if unverified {
 		s.unverifiedSeat = seat
 	}
@@ -355,13 +362,14 @@ func (w *worker) work() {
 	if w.ctx.Err() != nil {
 		return
 	}
-	if errors.Is(out.err, errRepairWaiting) {
+	if errors.Is(out.err, errRepairWaiting) || errors.Is(out.err, errNotReading) {
 		w.left, w.diskWorkDue = true, time.Now()
 		return
 	}
 	w.i.metrics.syncSeconds.Observe(time.Since(start).Seconds())
 	w.left, w.diskWorkDue = out.left, out.next
 	w.noteOutcome(out)
+	w.noteActivity(out, duty)
 	if out.err == nil && !out.left && !out.gaveUp && w.failed.IsZero() {
 		w.clearError()
 		w.overQuota.End()
@@ -464,7 +472,7 @@ func (w *worker) stopped() {
 // isLocalError reports whether err is caused by this indexer's store, and not by the publisher.
 func isLocalError(err error) bool {
 	return errors.Is(err, store.ErrFailed) || errors.Is(err, store.ErrNoSpace) || errors.Is(err, store.ErrClosed) ||
-		errors.Is(err, store.ErrLogBusy)
+		errors.Is(err, store.ErrLogBusy) || errors.Is(err, store.ErrNotOwner)
 }
 
 // forgetAnnounce deletes a stored announce that has been handled.

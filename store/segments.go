@@ -9,6 +9,7 @@ import (
 	"github.com/signpost-index/signpost/store/internal/open"
 	"github.com/signpost-index/signpost/store/internal/reconcile"
 	"github.com/signpost-index/signpost/store/internal/rows"
+	"github.com/signpost-index/signpost/store/internal/transfer"
 )
 
 // Segments reports whether this binary was built with the tag "segments". Its stores then keep a log of facts for each publisher, in an
@@ -29,6 +30,7 @@ type (
 // Their errors.
 var (
 	ErrLogBusy   = factlog.ErrBusy
+	ErrNotOwner  = factlog.ErrNotOwner
 	ErrNotWanted = reconcile.ErrNotWanted
 )
 
@@ -51,5 +53,6 @@ func openSegments(cfg Config) (*Store, error) {
 	}
 	st := newStore(s)
 	st.Reader, st.bridge = reader, reports
+	st.Stream, st.Copies = transfer.NewStream(reader), transfer.New(reader.Logs)
 	return st, nil
 }

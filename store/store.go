@@ -53,8 +53,10 @@ type Store struct {
 	// store does not accept, as if the quota were full.
 	PausesChains atomic.Pointer[func() bool]
 
-	// Reader is nil unless the store keeps a log of facts for each publisher; see segments.go.
+	// Reader, Stream and Copies are nil unless the store keeps a log of facts for each publisher; see segments.go and pool.go.
 	Reader *Reader
+	Stream *Stream
+	Copies *Copies
 
 	state  *state.State
 	bridge *bridge.Bridge // nil if Reader is

@@ -59,6 +59,7 @@ type Coverage struct {
 type CoveredPublisher struct {
 	Publisher peer.ID
 	Role      Role
+	Log       *Log `json:",omitempty"`
 	Ranges    []Range
 	// Spans, Borrowed and Layout are the same as in PublisherRole.
 	Spans    []Range `json:",omitempty"`

@@ -169,6 +169,7 @@ func NewHandler(ix Indexer, cfg HandlerConfig) http.Handler {
 			mux.HandleFunc(roleops.FillPath, h.serve(methods{http.MethodPost: batchEndpoint(checkBatch[roleops.Fill], r.Fill)}))
 			mux.HandleFunc(roleops.ForgetPath, h.serve(methods{http.MethodPost: batchEndpoint(checkBatch[roleops.Forget], r.Forget)}))
 			mux.HandleFunc(roleops.MeasurePath, h.serve(methods{http.MethodPost: measureEndpoint(r)}))
+			mux.HandleFunc(roleops.OrdersPath, h.serve(methods{http.MethodPut: ordersEndpoint(r)}))
 			mux.HandleFunc(roleops.OwnSharePath, h.serve(methods{http.MethodPost: batchEndpoint(checkBatch[peer.ID], r.UseOwnShare)}))
 			mux.HandleFunc(roleops.ReclaimPath, h.serve(methods{http.MethodPost: batchEndpoint(checkBatch[roleops.Reclaim], r.Reclaim)}))
 		}

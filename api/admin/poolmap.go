@@ -64,6 +64,7 @@ type MemberSummary struct {
 type MappedPublisher struct {
 	Publisher peer.ID
 	Role      Role
+	Log       *Log    `json:",omitempty"`
 	Continued peer.ID `json:",omitempty"`
 	Ranges    []Range
 	Height    uint64    `json:",omitzero"` // as in PublisherRole, at the time the map was made

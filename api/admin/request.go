@@ -12,12 +12,14 @@ import (
 	"strconv"
 
 	"github.com/signpost-index/signpost/internal/base/userinput"
+	"github.com/signpost-index/signpost/internal/cluster/roleops"
 )
 
 // limitBodies limits the size of request bodies, depending on the path.
 func limitBodies(h http.Handler) http.Handler {
 	limits := map[string]int64{
 		takeOverPath: maxTakeOver, PoolMapPath: MaxPoolMapBytes, poolMapPatchPath: MaxPoolMapBytes, PoolStatePath: MaxPoolMapBytes,
+		roleops.OrdersPath: roleops.MaxOrdersBytes,
 	}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		r.Body = http.MaxBytesReader(w, r.Body, cmp.Or(limits[r.URL.Path], maxRequestBody))

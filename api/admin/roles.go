@@ -8,6 +8,8 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/internal/cluster/roleops"
+	"github.com/signpost-index/signpost/internal/content/segment"
+	"github.com/signpost-index/signpost/internal/replicas/placement"
 )
 
 // Role is an indexer's role for a publisher.
@@ -73,6 +75,17 @@ type Layout struct {
 	Unobtainable []string `json:",omitempty"`
 }
 
+// Log is what an indexer has of a publisher's log and its items, in a pool that has segments. It takes the place of all fields that
+// describe ranges. The other fields of a role then describe the progress of the chain's reader, as far as the indexer has heard of it.
+//
+// This is an implementation detail of Signpost.
+type Log struct {
+	segment.Report
+	Duty placement.Duty `json:",omitzero"`
+	// Replaces lists lost members whose content the log has again, even if under other names; see roleops.Census.
+	Replaces []peer.ID `json:",omitempty"`
+}
+
 // PublisherRole describes an indexer's role for one publisher, and the part of the publisher's chain that the indexer
 // stores.
 //
@@ -81,6 +94,7 @@ type PublisherRole struct {
 	Publisher peer.ID
 	Role      Role
 	Since     time.Time // when the indexer assumed the role
+	Log       *Log      `json:",omitempty"`
 	// Addr is where the publisher was last reached, as a multiaddr.
 	Addr string `json:",omitempty"`
 	// Continued is the indexer from which this indexer last took over the publisher.
@@ -313,6 +327,7 @@ type RangeKeeper interface {
 	Forget(ctx context.Context, requests []roleops.Forget) ([]Outcome, error)
 	Measure(ctx context.Context, request roleops.Measure) (roleops.Measurement, error)
 	Reclaim(ctx context.Context, requests []roleops.Reclaim) ([]Outcome, error)
+	SetOrders(ctx context.Context, orders []roleops.Order) error
 	UseOwnShare(ctx context.Context, own []peer.ID) ([]Outcome, error)
 }
 

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"net/http"
 	"strconv"
+
+	"github.com/signpost-index/signpost/internal/cluster/roleops"
 )
 
 // NewCoverageHandler serves CoveragePath without authentication. It logs failures to
@@ -92,3 +94,16 @@ func checkBatch[T any](list []T) error {
 }
 
 func checkTakeOver(t TakeOver) error { return checkBatch(t.Offers) }
+
+func ordersEndpoint(k RangeKeeper) func(*http.Request) (any, error) {
+	return actionEndpoint(func(r *http.Request) error {
+		var orders []roleops.Order
+		if err := readBody(r, &orders); err != nil {
+			return err
+		}
+		if len(orders) > roleops.MaxOrderedSegments {
+			return badRequest(fmt.Errorf("%d orders, at most %d", len(orders), roleops.MaxOrderedSegments))
+		}
+		return k.SetOrders(r.Context(), orders)
+	})
+}

@@ -7,6 +7,8 @@ import (
 
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/internal/base/wait"
+	"github.com/signpost-index/signpost/internal/content/segment"
+	"github.com/signpost-index/signpost/internal/replicas/placement"
 )
 
 // This file checks that an indexer has the live content of the ranges that it claims (property 13).
@@ -59,6 +61,9 @@ func (m *machine) falseClaims() (missing []*record) {
 
 // claimedAds returns the advertisements of the current branch whose content a report claims. The caller must hold world.mu.
 func (p *publisher) claimedAds(report admin.CoveredPublisher) (ads []*ad) {
+	if log := report.Log; log != nil && log.Role != segment.Holder && placement.Covers([]segment.Report{log.Report}, placement.Logged(log.Report)) {
+		ads = p.adsIn(admin.Range{To: report.Mark}) // an owner that has all items of its log
+	}
 	for _, r := range slices.Concat(report.Ranges, report.Spans) {
 		if r.To != "" {
 			ads = append(ads, p.adsIn(r)...)

@@ -7,6 +7,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/api/internal/fanout/internal/tracker"
+	"github.com/signpost-index/signpost/internal/content/segment"
 	"github.com/signpost-index/signpost/internal/network/redact"
 )
 
@@ -88,6 +89,6 @@ func (f *Finder) Joining(backend string) bool {
 // Awaits reports whether the pool must wait for a backend before it reports an advertisement as indexed. That is the case if
 // lookups query the backend for the publisher's content, and its last report suggests that the advertisement may remove some of
 // that content. A height of 0 means unknown. Signpost's own components use Awaits.
-func (f *Finder) Awaits(backend string, publisher peer.ID, height uint64) bool {
-	return f.coverage.Load().Awaits(backend, publisher, height)
+func (f *Finder) Awaits(backend string, publisher peer.ID, height uint64, change segment.Name) bool {
+	return f.coverage.Load().Awaits(backend, publisher, height, change)
 }

@@ -15,7 +15,9 @@ import (
 	"github.com/signpost-index/signpost/assigner/internal/pool"
 	"github.com/signpost-index/signpost/internal/base/memo"
 	"github.com/signpost-index/signpost/internal/base/text"
+	"github.com/signpost-index/signpost/internal/content/segment"
 	"github.com/signpost-index/signpost/internal/replicas/holdings"
+	"github.com/signpost-index/signpost/internal/replicas/placement"
 )
 
 // underReplicatedAfter is how long a publisher must have too few replicas before that is reported. Every assignment and
@@ -52,13 +54,14 @@ func shortfalls(members []pool.Seen, replication int, requests intents.Requests)
 // countReplicas counts the replicas of all publishers on the members that respond or are restarting.
 func countReplicas(members []pool.Seen, replication int, requests intents.Requests) map[peer.ID]shortfall {
 	type replicas struct {
-		owners     int
-		parts      []holdings.Part
-		hasContent bool
-		hidden     bool // some indexer hides the content
-		deleted    bool // the pool has deleted the content
-		unexpired  bool // some indexer has not found the publisher to have expired
-		plain      bool // some indexer does not report which ranges of the chain it stores
+		owners       int
+		parts        []holdings.Part
+		kept, absent []segment.Report
+		hasContent   bool
+		hidden       bool // some indexer hides the content
+		deleted      bool // the pool has deleted the content
+		unexpired    bool // some indexer has not found the publisher to have expired
+		plain        bool // some indexer does not report which ranges of the chain it stores
 	}
 	all := make(map[peer.ID]*replicas)
 	for _, m := range members {
@@ -73,6 +76,11 @@ func countReplicas(members []pool.Seen, replication int, requests intents.Reques
 			}
 			r.hasContent = r.hasContent || role.Mark != "" || len(role.Spans)+len(role.Borrowed) > 0
 			r.unexpired = r.unexpired || !pool.HasExpired(role)
+			if role.Log != nil && m.Missing && !m.Resting {
+				r.absent = append(r.absent, role.Log.Report)
+			} else if role.Log != nil {
+				r.kept = append(r.kept, role.Log.Report)
+			}
 			if m.Missing && !m.Resting {
 				r.parts = append(r.parts, holdings.Part{Layout: role.Layout}.OrderOnly())
 				continue
@@ -96,6 +104,11 @@ func countReplicas(members []pool.Seen, replication int, requests intents.Reques
 		s := shortfall{wanted: wanted, owners: r.owners, stored: wanted, denied: !requests.Policy.Allows(id)}
 		if r.deleted || !r.unexpired || s.denied && (!r.hasContent || r.hidden) { // lookups do not depend on it
 			s.owners = wanted
+			counts[id] = s
+			continue
+		}
+		if len(r.kept)+len(r.absent) > 0 {
+			s.stored = placement.Redundancy(r.kept, r.absent, wanted)
 			counts[id] = s
 			continue
 		}

@@ -22,6 +22,9 @@ type Account struct {
 // AccountOf returns the Account of publisher p.
 func AccountOf(v View, p peer.ID) Account {
 	t := newTally(v)
+	if v.Segments {
+		return t.accountOfSegments(p)
+	}
 	a := Account{Wished: t.desiredReplicas(p), Whole: -1}
 	plain, height := false, uint64(0)
 	for _, c := range t.placements[p] {

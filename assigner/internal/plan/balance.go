@@ -282,5 +282,8 @@ func (t *tally) movable(p peer.ID, from *entry) bool {
 			owners++
 		}
 	}
+	if t.v.Segments {
+		return owners == t.Replicas(p) && t.count(p, func(c placement) bool { return c.Role == admin.RoleOwner }) == owners
+	}
 	return owners <= t.desiredReplicas(p) && !t.lacksReplicas(p, min(t.desiredReplicas(p), owners))
 }

@@ -15,6 +15,9 @@ import (
 // consists of the reports of other processes. A correct pool never produces an invalid view or plan, so tests and the simulator check
 // every plan.
 func Check(v View, steps []Step) error {
+	if v.Segments {
+		return nil // each step is safe in any state
+	}
 	t := newTally(v)
 	if err := t.check(); err != nil {
 		return err

@@ -29,7 +29,7 @@ func HeldOf(r *admin.PublisherRole, noRolesAPI bool) Held {
 		extraAds: r.ExtraAds, hasExtraAds: r.HasExtraAds,
 		spans: r.Spans, borrowed: r.Borrowed, filled: r.Filled, multihashes: r.Multihashes, layout: r.Layout,
 		unfilledTo: r.UnfilledTo, unfilledBytes: r.UnfilledBytes,
-		reading: r.Obstacles.Walking && r.Gaps == 0, following: r.Following,
+		reading: r.Obstacles.Walking && r.Gaps == 0, following: r.Following, log: r.Log, since: r.Since,
 	}
 }
 
@@ -40,7 +40,7 @@ func ReplicaOf(ix *Indexer, h *Held) holdings.Replica {
 			Publisher: h.Publisher, Role: h.Role, Ranges: h.Ranges, Mark: h.Mark, Height: h.Height, Top: h.Top,
 			Above: h.Above, Unsure: h.Unsure, Passed: h.passed, OffChain: h.OffChain, OffChainParts: h.OffChainParts,
 			AboveHeight: h.aboveHeight, Retried: h.Retried, Compared: h.Compared, ExtraAds: h.extraAds, HasExtraAds: h.hasExtraAds,
-			Spans: h.spans, Borrowed: h.borrowed, Reading: h.reading, Layout: h.layout, Following: h.following,
+			Spans: h.spans, Borrowed: h.borrowed, Reading: h.reading, Layout: h.layout, Following: h.following, Log: h.log,
 		},
 		Frozen: ix.Frozen, FromAssigner: true, End: branch.End{Indexer: ix.ID}, Zone: ix.Zone,
 		Unavailable: !ix.Reachable, Damaged: ix.Damaged, Leaving: ix.Lost || ix.Draining,
@@ -48,7 +48,7 @@ func ReplicaOf(ix *Indexer, h *Held) holdings.Replica {
 		Current: h.Current, Stalled: h.Stalled, HasOnlyTail: h.Loose && (h.Pending <= 0 || h.Stalled),
 		GivenUp: h.GivenUp, Compares: ix.Compares, PendingAds: uint64(max(h.Pending, 0)), Filled: h.filled, Filling: h.Filling,
 	}
-	if !ix.Plain {
+	if !ix.Plain && h.log == nil {
 		r.End = branch.EndOf(ix.ID, h.Ranges, h.Mark, h.passed, h.Height).WithBeyond(h.beyondGap)
 	}
 	for _, id := range h.LeansOn {

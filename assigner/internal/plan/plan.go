@@ -41,6 +41,7 @@ package plan
 import (
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
@@ -81,6 +82,8 @@ type View struct {
 	Moves int
 	// Own has the publishers that announce directly to this pool. The others come from an index that the pool follows.
 	Own map[peer.ID]bool
+	// Segments is true if the pool replicates segments instead of ranges; see segments.go.
+	Segments bool
 }
 
 // Indexer is what the assigner knows about one indexer. An indexer stores its roles on disk, so an outage does not
@@ -213,6 +216,8 @@ type Held struct {
 	aboveHeight uint64
 	stranded    bool
 	expiry      string
+	log         *admin.Log
+	since       time.Time
 
 	spans, borrowed []admin.Range
 	layout          *admin.Layout
@@ -351,6 +356,8 @@ type Decision struct {
 	// next owner of the replica in a must be outside b and c, so TakenZones includes the set {b, c}. Each distinct set is listed once.
 	// Only publishers whose replicas wait for room in separate zones contribute sets; see outgrown.go.
 	TakenZones [][]string
+	// Orders has the copies and drops for each indexer, if the pool has segments.
+	Orders map[peer.ID][]roleops.Order
 }
 
 // HomelessExamples returns the first few of the unplaced publishers.
@@ -362,6 +369,9 @@ func (d Decision) HomelessExamples() []peer.ID {
 // Decide is like Plan, but also reports the problems that the plan cannot solve.
 func Decide(v View) Decision {
 	t := newTally(v)
+	if v.Segments {
+		return t.decideSegments()
+	}
 	d := Decision{Publishers: len(t.placements), Stuck: make(map[peer.ID]int)}
 	var closes, fills, releases, spreading []Step
 	expired := t.forgetExpired()

@@ -17,7 +17,7 @@ func (p *Poller) readBranches(ctx context.Context, w branch.Witness, previous, c
 	var questions []branch.Question
 	for _, other := range p.unavailableOrReleasing(time.Now()) {
 		for i := 0; i < len(other.Roles) && other.ID != current.ID; i++ {
-			if r := current.Role(other.Roles[i].Publisher); r != nil {
+			if r := current.Role(other.Roles[i].Publisher); r != nil && r.Log == nil {
 				questions = append(questions, branch.Question{
 					Own:     current.end(r),
 					Other:   other.end(other.Roles[i]),

@@ -85,6 +85,13 @@ func (c httpClient) Reclaim(ctx context.Context, requests []roleops.Reclaim) (do
 	return done, err
 }
 
+// SetOrders implements admin.RangeKeeper.
+func (c httpClient) SetOrders(ctx context.Context, orders []roleops.Order) error {
+	body := append([]roleops.Order{}, orders...) // an empty list must not be encoded as null
+	_, err := c.server.Do(ctx, fetch.Ask{Method: http.MethodPut, Path: roleops.OrdersPath, Body: body, Limit: 1 << 10}, nil)
+	return err
+}
+
 // UseOwnShare implements admin.RangeKeeper.
 func (c httpClient) UseOwnShare(ctx context.Context, own []peer.ID) (closed []admin.Outcome, err error) {
 	_, err = c.server.Do(ctx, fetch.Ask{Method: http.MethodPost, Path: roleops.OwnSharePath, Body: own, Limit: 16 << 20}, &closed)

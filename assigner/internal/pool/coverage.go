@@ -46,6 +46,7 @@ func (f *Facts) covered(publisher peer.ID) *admin.CoveredPublisher {
 		return nil
 	}
 	p := &admin.CoveredPublisher{
+		Log:       r.Log,
 		Publisher: r.Publisher, Role: r.Role, Ranges: r.Ranges, Mark: r.Mark, Height: r.Height, Top: r.Top, Passed: r.Passed,
 		More: r.Unsure || !f.Frozen && (r.Gaps > 0 || r.Pending > 0), OffChain: r.OffChain, OffChainParts: r.OffChainParts,
 		Above: r.Above, AboveHeight: r.AboveHeight, BeyondGap: r.BeyondGap, Unsure: r.Unsure, Spans: r.Spans, Borrowed: r.Borrowed,

@@ -13,6 +13,7 @@ import (
 	"github.com/signpost-index/signpost/assigner/internal/events"
 	"github.com/signpost-index/signpost/assigner/internal/plan"
 	"github.com/signpost-index/signpost/internal/base/wait"
+	"github.com/signpost-index/signpost/internal/cluster/protocol"
 )
 
 // Executor executes the steps of plans on the members. It batches the steps into calls (call.go), delays those that are not safe yet
@@ -113,7 +114,7 @@ func (ex *Executor) executeCalls(ctx context.Context, n *Member) {
 			if t.Kind == plan.Assign && ex.mapWriter.hasUnmappedOffChain() {
 				ex.mapWriter.distributeMap(ctx, ex.mapWriter.hasUnmappedOffChain)
 			}
-			if plan.FillOf(steps[0]) != nil { // a new member must know whom to ask for the range
+			if plan.FillOf(steps[0]) != nil || protocol.Segments { // a new member must know whom to ask for the content
 				ex.mapWriter.distributeMap(ctx, ex.mapWriter.hasUnmappedMember)
 			}
 			outcomes, err := ex.execute(ctx, t, ix)

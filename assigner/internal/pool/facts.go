@@ -101,6 +101,9 @@ func (f *Facts) Same(g *Facts) bool {
 			if a == b {
 				return true
 			}
+			if a.Log != nil && b.Log != nil {
+				return a.Publisher == b.Publisher && a.Role == b.Role && a.Log.Outline() == b.Log.Outline()
+			}
 			return a.Publisher == b.Publisher && a.Role == b.Role && (a.Unsure == b.Unsure || !f.Frozen) && a.Continued == b.Continued &&
 				a.Filling == b.Filling && slices.Equal(a.Ranges, b.Ranges) && slices.Equal(a.LeansOn, b.LeansOn) &&
 				slices.Equal(a.OffChainParts, b.OffChainParts) && slices.Equal(a.Spans, b.Spans) && slices.Equal(a.Borrowed, b.Borrowed) &&
@@ -141,6 +144,9 @@ func (f *Facts) dateEmptyRoles(previous *Facts, now time.Time) {
 // so it must also list none.
 func hasNoAds(r *admin.PublisherRole) bool {
 	listsContent := len(r.Ranges)+len(r.Spans) > 0 || r.Above > 0 || r.OffChain || r.Filling
+	if r.Log != nil && len(r.Log.Segments) > 0 {
+		return false
+	}
 	isEmptyHolder := r.Role == admin.RoleHolder && !listsContent
 	return (r.Role == admin.RoleOwner || isEmptyHolder) && r.Mark == "" && r.Pending == 0 && r.Multihashes == 0
 }
@@ -210,6 +216,7 @@ func FactsOf(m admin.MappedMember) *Facts {
 		roles = append(roles, admin.PublisherRole{
 			Publisher:     p.Publisher,
 			Role:          p.Role,
+			Log:           p.Log,
 			Continued:     p.Continued,
 			Ranges:        p.Ranges,
 			Spans:         p.Spans,
@@ -256,6 +263,7 @@ func (f *Facts) mappedRole(r *admin.PublisherRole) admin.MappedPublisher {
 	p := admin.MappedPublisher{
 		Publisher:     r.Publisher,
 		Role:          r.Role,
+		Log:           r.Log,
 		Continued:     r.Continued,
 		Ranges:        r.Ranges,
 		Spans:         r.Spans,

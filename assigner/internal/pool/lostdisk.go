@@ -270,7 +270,7 @@ func (l *LostMembers) missingRoles(members []Seen, departed *Facts, requireSameB
 
 // wasEmpty reports whether the indexer had no content for one of its roles.
 func (f *Facts) wasEmpty(r *admin.PublisherRole) bool {
-	listsContent := r.Unsure || r.Mark != "" || r.Multihashes > 0 || max(r.Height, r.Top) > 0
+	listsContent := r.Unsure || r.Mark != "" || r.Multihashes > 0 || max(r.Height, r.Top) > 0 || r.Log != nil && r.Log.HasItems()
 	return !f.rolesReadAt.IsZero() && !listsContent && !f.wasStarting(r)
 }
 

@@ -65,7 +65,7 @@ func newMember(now time.Time) *Member {
 	n := &Member{
 		since: now,
 		poll:  pollProgress{wake: make(chan struct{}, 1)},
-		steps: stepProgress{calls: make(chan call, maxCalls)},
+		steps: stepProgress{calls: make(chan call, maxCalls), ordersChanged: make(chan struct{}, 1)},
 	}
 	n.membership, n.leave = context.WithCancel(context.Background())
 	n.forget()
@@ -78,6 +78,7 @@ func (n *Member) forget() {
 	n.facts, n.fromMap, n.mapRead.oldUnread, n.growth = nil, false, false, growth{}
 	n.steps.underway = make(map[peer.ID]*Underway)
 	n.steps.refused = make(map[peer.ID]*refusal)
+	n.steps.orders = nil
 	n.steps.spent = make(map[peer.ID]struct{})
 }
 

@@ -75,6 +75,7 @@ func (p *Planner) Dispatch(d plan.Decision, now time.Time) {
 	p.registry.mu.Lock()
 	defer p.registry.mu.Unlock()
 	moves := p.executor.enqueue(d.Steps, now)
+	p.executor.setOrders(d.Orders)
 	for range moves {
 		p.moves.AllowN(now, 1)
 	}

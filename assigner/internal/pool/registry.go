@@ -12,6 +12,7 @@ import (
 	"github.com/signpost-index/signpost/assigner/internal/intents"
 	"github.com/signpost-index/signpost/internal/base/text"
 	"github.com/signpost-index/signpost/internal/base/wait"
+	"github.com/signpost-index/signpost/internal/content/segment"
 	"github.com/signpost-index/signpost/internal/replicas/holdings"
 )
 
@@ -193,7 +194,7 @@ func (reg *Registry) Find(adminURL string, id peer.ID) (Seen, bool) {
 // Awaits reports whether the member with this find URL keeps a publisher, and must process an advertisement at that height; see
 // holdings.MustProcess. The checkpoint of a member that is reapplying older removals does not show which of them it has applied. Awaits
 // is the argument of adstatus.Pool.Awaiting.
-func (reg *Registry) Awaits(find string, publisher peer.ID, height uint64) bool {
+func (reg *Registry) Awaits(find string, publisher peer.ID, height uint64, change segment.Name) bool {
 	reg.mu.Lock()
 	defer reg.mu.Unlock()
 	return slices.ContainsFunc(reg.members, func(n *Member) bool {
@@ -201,6 +202,9 @@ func (reg *Registry) Awaits(find string, publisher peer.ID, height uint64) bool 
 			return false
 		}
 		role := n.facts.Role(publisher)
+		if role != nil && role.Log != nil {
+			return role.Log.Awaits(change)
+		}
 		return role != nil && (role.Following || holdings.MustProcess(role.Ranges, role.Height, height))
 	})
 }

@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/internal/content/segment"
 )
 
 // An owner that has taken over at height 50 has no content that an older removal affects, unless it has copied some from a lagging source.
@@ -14,7 +15,7 @@ func TestStatusAwaitsAMemberThatReappliesRemovals(t *testing.T) {
 			Publisher: "publisher", Role: admin.RoleOwner, Ranges: []admin.Range{{From: "50"}}, Mark: "50", Height: 50, Following: following,
 		}})
 		reg := &Registry{members: []*Member{n}}
-		if got := reg.Awaits(n.Find, "publisher", 40); got != following {
+		if got := reg.Awaits(n.Find, "publisher", 40, segment.Name{}); got != following {
 			t.Errorf("Following is %v: Awaits returns %v, want %v", following, got, following)
 		}
 	}

@@ -45,7 +45,7 @@ func (l *LostMembers) isLastReportSufficient(others []Seen, departed *Facts) boo
 // which the owners are stuck, and a pool map lacks the digests that would show that. If isLastReportSufficient is true, an assigner has
 // already made that comparison.
 func onlyRangesOfHolder(role *admin.PublisherRole) *admin.PublisherRole {
-	if role.Role != admin.RoleHolder {
+	if role.Role != admin.RoleHolder || role.Log != nil {
 		return role
 	}
 	return &admin.PublisherRole{

@@ -10,6 +10,7 @@ import (
 	"github.com/signpost-index/signpost/announce/message"
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/internal/base/userinput"
+	"github.com/signpost-index/signpost/internal/replicas/placement"
 )
 
 // This file has the methods that package delivery calls on the pool and its members.
@@ -62,7 +63,7 @@ func (rt *Router) Unfetched() map[peer.ID]multiaddr.Multiaddr {
 		}
 		for id := range n.facts.unmarked {
 			r := n.facts.Role(id)
-			ingests := r.Role == admin.RoleOwner && !n.facts.Frozen
+			ingests := r.Role == admin.RoleOwner && !n.facts.Frozen && (r.Log == nil || r.Log.Duty == placement.Read)
 			if ingests && r.Mark == "" && !r.Unsure && r.Pending == 0 && r.Gaps == 0 && !r.NeverFetched {
 				publishers[r.Publisher] = nil
 			}

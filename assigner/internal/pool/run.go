@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/signpost-index/signpost/internal/base/wait"
+	"github.com/signpost-index/signpost/internal/cluster/protocol"
 )
 
 const (
@@ -25,7 +26,9 @@ func (p *Pool) Run(ctx context.Context) {
 	wg.Go(func() { p.MapWriter.run(ctx) })
 	wg.Go(func() { p.Marks.run(ctx) })
 	wg.Go(func() { p.Planner.runSurveys(ctx) })
-	wg.Go(func() { p.Planner.reclaimRanges(ctx) })
+	if !protocol.Segments {
+		wg.Go(func() { p.Planner.reclaimRanges(ctx) })
+	}
 	wg.Go(func() { p.Planner.useOwnShares(ctx) })
 	tick := time.Tick(p.cfg.PollInterval)
 	first, markReady := time.After(firstPollWait), sync.OnceFunc(func() { close(p.firstPlan) })
@@ -104,4 +107,7 @@ func (p *Pool) start(ctx context.Context, wg *sync.WaitGroup, n *Member) {
 		wg.Go(func() { p.Executor.executeCalls(ctx, n) })
 	}
 	wg.Go(func() { p.cfg.SendAnnounces(ctx, n) })
+	if protocol.Segments {
+		wg.Go(func() { p.Executor.sendOrders(ctx, n) })
+	}
 }

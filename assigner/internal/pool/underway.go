@@ -7,6 +7,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/assigner/internal/plan"
+	"github.com/signpost-index/signpost/internal/cluster/roleops"
 )
 
 const (
@@ -28,6 +29,9 @@ type stepProgress struct {
 	underway map[peer.ID]*Underway // by publisher
 	calls    chan call             // queued calls
 	queued   int                   // calls queued or running; at most maxCalls
+
+	orders        []roleops.Order // from the last plan
+	ordersChanged chan struct{}
 
 	failures     int       // consecutive calls without a response
 	backoffUntil time.Time // end of the backoff after failed calls; no steps are sent before then

@@ -9,6 +9,7 @@ import (
 	"github.com/signpost-index/signpost/assigner/internal/intents"
 	"github.com/signpost-index/signpost/assigner/internal/plan"
 	"github.com/signpost-index/signpost/internal/cluster/poolpolicy"
+	"github.com/signpost-index/signpost/internal/cluster/protocol"
 )
 
 // plannerInput returns the input for the next plan, including the number of rebalancing moves that are allowed now. It
@@ -47,7 +48,7 @@ func (p *Planner) viewNow(now time.Time) plan.View {
 func (p *Planner) viewOf(now time.Time, wanted []peer.ID, narrow func(*Facts) *Facts) plan.View {
 	requests := p.cfg.Requests.Current()
 	v := plan.View{Replication: p.registry.replicas(), Wanted: wanted, Unread: p.cfg.Absent(now), MaxStrangers: maxUnproven}
-	v.Busy = slices.Clone(p.extending)
+	v.Busy, v.Segments = slices.Clone(p.extending), protocol.Segments
 	// regularMayRecover becomes true if a regular indexer is slow to respond, but may soon accept publishers. Standby
 	// indexers then get no new publishers.
 	regularMayRecover := false

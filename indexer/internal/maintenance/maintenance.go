@@ -22,6 +22,7 @@ import (
 	"github.com/signpost-index/signpost/indexer/internal/policy"
 	"github.com/signpost-index/signpost/indexer/internal/reconcile"
 	"github.com/signpost-index/signpost/indexer/internal/replica"
+	"github.com/signpost-index/signpost/indexer/internal/replication"
 	"github.com/signpost-index/signpost/indexer/internal/restore"
 	"github.com/signpost-index/signpost/ingest"
 	"github.com/signpost-index/signpost/internal/base/metrics"
@@ -49,7 +50,8 @@ type Config struct {
 	Reconciler     *reconcile.Reconciler
 	PoolMap        *poolmap.Keeper
 	Copier         *backfill.Copier
-	Recent         *recent.Cache // nil unless the indexer repairs replicas together with other members
+	Member         *replication.Member // nil unless the pool has segments
+	Recent         *recent.Cache       // nil unless the indexer repairs replicas together with other members
 	Damage         *damage.Record
 	Restored       *restore.Tracker
 	Replica        *replica.Reporter

@@ -28,6 +28,9 @@ func (o *Operator) Node(ctx context.Context) (admin.NodeStatus, error) {
 	s.Replicas = o.cfg.Replica.ReliableReplicas()
 	s.AwaySeconds = o.cfg.AwayFor().Seconds()
 	s.Copies = o.cfg.Copier.Progress()
+	if o.cfg.Member != nil {
+		s.Copies = o.cfg.Member.Copies()
+	}
 	s.Following = o.cfg.Follower.Status()
 	s.Publishers, s.PendingAds = st.Inventory.Counts()
 	s.LostShare, s.Unwritable = st.Condition().LostShare, o.cfg.Replica.Unwritable()

@@ -124,6 +124,9 @@ func (k *Keeper) coverageOf(st store.RoleState, frozen bool, compared []string) 
 	if _, withdrawn := k.notice.withdrawn.Load(st.Publisher); withdrawn {
 		return nil
 	}
+	if k.cfg.Member != nil {
+		return k.coverageOfLog(st)
+	}
 	p := &admin.CoveredPublisher{
 		Publisher: st.Publisher, Role: apiform.Role(st.Role), Ranges: apiform.Ranges(st.Ranges),
 		Mark: apiform.CID(st.Ad), Height: st.Height, Top: st.Top, BeyondGap: apiform.CID(st.BeyondGap),

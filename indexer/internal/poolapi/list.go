@@ -90,6 +90,14 @@ func (k *Keeper) updateRoles() error {
 func (k *Keeper) roleOf(st store.RoleState) admin.PublisherRole {
 	role := k.cfg.Reader.Role(st)
 	role.Expiry, role.Following = k.cfg.Liveness.Vote(st), st.Following
+	role.MultihashesPerSecond, role.RateWeight = k.cfg.Rates.Rate(st.Publisher)
+	role.IndexSeconds = max(k.cfg.Lag.Of(st.Publisher).Seconds(), k.cfg.Ingester.IndexSeconds(st.Publisher))
+	if role.Mark == "" && role.Pending == 0 && role.Gaps == 0 {
+		k.addUnfetched(&role)
+	}
+	if role.Log != nil {
+		return role
+	}
 	role.Layout = k.dividedLayout(st, role.Layout)
 	if top, bytes := k.cfg.Copier.Unfilled(st.Publisher); bytes > 0 {
 		role.UnfilledTo, role.UnfilledBytes = apiform.CID(top), bytes
@@ -103,16 +111,11 @@ func (k *Keeper) roleOf(st store.RoleState) admin.PublisherRole {
 	if role.Layout != nil {
 		role.Layout.Merged = merges.Exhausted
 	}
-	role.MultihashesPerSecond, role.RateWeight = k.cfg.Rates.Rate(st.Publisher)
-	role.IndexSeconds = max(k.cfg.Lag.Of(st.Publisher).Seconds(), k.cfg.Ingester.IndexSeconds(st.Publisher))
 	if k.cfg.Repairer != nil {
 		role.GivenUp = k.cfg.Store.Rejections.Digest(st.Publisher)
 		// Retried also depends on the time. The publisher is then lagging, and so is noted at each measurement of the lag.
 		role.Retried = k.cfg.Repairer.Retried(st)
 		role.ExtraAds, role.HasExtraAds = k.cfg.Repairer.ExtraAds(st.Assignment)
-	}
-	if role.Mark == "" && role.Pending == 0 && role.Gaps == 0 {
-		k.addUnfetched(&role)
 	}
 	return role
 }

@@ -26,6 +26,7 @@ import (
 	"github.com/signpost-index/signpost/indexer/internal/reading"
 	"github.com/signpost-index/signpost/indexer/internal/reconcile"
 	"github.com/signpost-index/signpost/indexer/internal/replica"
+	"github.com/signpost-index/signpost/indexer/internal/replication"
 	"github.com/signpost-index/signpost/ingest"
 	"github.com/signpost-index/signpost/internal/cluster/poolmap"
 	"github.com/signpost-index/signpost/internal/cluster/roleops"
@@ -55,7 +56,8 @@ type Config struct {
 	Copier       *backfill.Copier
 	Replica      *replica.Reporter
 	Reader       *reading.Reader
-	Repairer     *peersync.Repairer // may be nil
+	Repairer     *peersync.Repairer  // may be nil
+	Member       *replication.Member // nil unless the pool has segments
 	Damage       *damage.Record
 	Rates        *growth.Rates
 	Log          *slog.Logger
@@ -105,6 +107,10 @@ func (k *Keeper) open(ctx context.Context, publishers []peer.ID) map[peer.ID]err
 		if errs[id] = admin.ErrNotAllowed; k.cfg.Policy.Replicates(id) {
 			allowed = append(allowed, id)
 		}
+	}
+	if k.cfg.Member != nil {
+		k.own(allowed, errs)
+		return errs
 	}
 	// A busy member can take longer than the assigner waits. The assigner then allows for the call to succeed a little later.
 	adopted := k.cfg.Copier.Adopt(context.WithoutCancel(ctx), backfill.OpenTimeout, allowed)

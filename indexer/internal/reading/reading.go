@@ -13,6 +13,7 @@ import (
 	"github.com/signpost-index/signpost/indexer/internal/apiform"
 	"github.com/signpost-index/signpost/indexer/internal/liveness"
 	"github.com/signpost-index/signpost/indexer/internal/policy"
+	"github.com/signpost-index/signpost/indexer/internal/replication"
 	"github.com/signpost-index/signpost/ingest"
 	"github.com/signpost-index/signpost/internal/content/rejected"
 	"github.com/signpost-index/signpost/internal/replicas/judge"
@@ -29,7 +30,8 @@ type Reader struct {
 	Policy   *policy.Keeper
 	Liveness *liveness.Tracker
 	Ingester *ingest.Ingester
-	Denylist *deny.List // may be nil
+	Denylist *deny.List          // may be nil
+	Member   *replication.Member // nil unless the pool has segments
 
 	providers      providerCache
 	denylistDigest atomic.Value // of the list that the change log reflects
@@ -62,6 +64,11 @@ func (r *Reader) Role(st store.RoleState) admin.PublisherRole {
 func (r *Reader) role(st store.RoleState, provider peer.ID, brief bool) admin.PublisherRole {
 	id := st.Publisher
 	role := apiform.PublisherRole(st, r.Ingester.Awaited(id))
+	var logErr error
+	if r.Member != nil {
+		logErr = r.Member.Describe(&role)
+		st.Unordered = false
+	}
 	if len(st.Addrs) == 0 && role.Mark == "" && role.Pending == 0 && role.Gaps == 0 {
 		if status, _ := r.Ingester.Status(id); len(status.ScanHistory) > 0 && status.ScanHistory[0].Error != "" {
 			role.NeverFetched, role.LastError = true, cmp.Or(role.LastError, status.ScanHistory[0].Error)
@@ -78,7 +85,7 @@ func (r *Reader) role(st store.RoleState, provider peer.ID, brief bool) admin.Pu
 	}
 	role.Unsure = role.Unsure || st.Unordered && !o.Unreachable && !o.Denied
 	o.Responds = role.LastError != "" && !o.Unreachable && !contact.Contact.IsZero()
-	if err := r.addContent(&o, st, provider, brief); err != nil {
+	if err := r.addContent(&o, st, provider, brief); err != nil || logErr != nil {
 		o.Finds, o.Doubt = "", "an indexer cannot read its store"
 	}
 	role.Obstacles = o

@@ -10,6 +10,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/api/find"
+	"github.com/signpost-index/signpost/indexer/internal/replication"
 	"github.com/signpost-index/signpost/indexer/internal/restore"
 	"github.com/signpost-index/signpost/internal/features/adstatus"
 	"github.com/signpost-index/signpost/internal/replicas/holdings"
@@ -25,7 +26,8 @@ type Config struct {
 	Zone     string
 	Store    *store.Store
 	Restored *restore.Tracker
-	Replicas func() int // the number of replicas that the pool keeps, or 0 if unknown
+	Replicas func() int          // the number of replicas that the pool keeps, or 0 if unknown
+	Member   *replication.Member // nil unless the pool has segments
 	// OthersMayHave reports whether another member of the pool may have content of the publisher.
 	OthersMayHave func(publisher peer.ID) bool
 }
@@ -115,8 +117,9 @@ func (r *Reporter) Recent(ad store.AdState) *adstatus.Recent {
 	}
 	recent := &adstatus.Recent{
 		Indexer: r.cfg.Self, Zone: r.cfg.Zone, Replicas: r.cfg.Replicas(), AgeSeconds: age.Seconds(), Publisher: ad.Publisher,
+		Change: ad.Change,
 	}
-	if r.mayBeWrittenOff() {
+	if r.mayBeWrittenOff() || ad.IsElsewhere || r.awaitsItems(ad.Publisher) {
 		recent.Replicas++ // the pool then needs its usual number besides this one
 	}
 	// After a fork, an indexer with a greater height may still be on the abandoned branch.
@@ -124,6 +127,11 @@ func (r *Reporter) Recent(ad store.AdState) *adstatus.Recent {
 		recent.Height = r.cfg.Store.PlaceOf(ad.Publisher, ad.Pos).Height
 	}
 	return recent
+}
+
+// awaitsItems reports whether the indexer knows of items that it does not have, and that frontends may not know of.
+func (r *Reporter) awaitsItems(publisher peer.ID) bool {
+	return r.cfg.Member != nil && r.cfg.Member.AwaitsItems(publisher, time.Now().Add(-holdings.ReportedAfter))
 }
 
 // Unfreezing records that a freeze is about to end.
@@ -191,7 +199,8 @@ func (r *Reporter) WithReplica(info find.ProviderInfo) find.ProviderInfo {
 	}
 	info.Replica = &find.ReplicaProgress{
 		Indexer: r.cfg.Self, Zone: r.cfg.Zone, Replicas: r.cfg.Replicas(),
-		Partial: r.cfg.Replicas() > 1 && JustTakenOver(st.Assignment) || r.mayBeWrittenOff(), OffChain: st.OffChain,
+		Partial:  r.cfg.Replicas() > 1 && JustTakenOver(st.Assignment) || r.mayBeWrittenOff() || r.awaitsItems(st.Publisher),
+		OffChain: st.OffChain,
 	}
 	if !st.Ad.Defined() || store.IsPlaceholder(st.Ad) {
 		return info

@@ -113,6 +113,9 @@ func (r *Tracker) UpdateWaiting() {
 		r.End("the indexer has caught up with all publishers")
 		return
 	}
+	if len(left) != len(*before) {
+		defer r.cfg.Store.ChangeLog.Note(*before...)
+	}
 	r.waiting.CompareAndSwap(before, &left) // does nothing if an operator has just ended the catch-up
 }
 
@@ -171,6 +174,7 @@ func (r *Tracker) End(why string) {
 	if r.waiting.Swap(nil) == nil {
 		return
 	}
+	r.cfg.Store.ChangeLog.NoteAll()
 	r.cfg.Log.Info("recovery from a snapshot has ended: lookups without results report a normal miss again", "why", why)
 	err := os.Remove(r.path)
 	if err == nil && r.wholePool {

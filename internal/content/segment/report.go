@@ -1,5 +1,7 @@
 package segment
 
+import "hash/maphash"
+
 // Role is what a member keeps of a publisher's log.
 type Role uint8
 
@@ -15,25 +17,29 @@ const (
 // Report is all that assigners and frontends know about one publisher's log at one member. It describes only durable state. The zero value
 // is the report of a member that has nothing.
 type Report struct {
-	Role      Role
-	Forgotten Time // the segments that were born until then are void, and are not listed
-	Segments  map[ID]Holding
+	Role      Role           `json:",omitzero"`
+	Forgotten Time           `json:",omitzero"` // the segments that were born until then are void, and are not listed
+	Segments  map[ID]Holding `json:",omitempty"`
+	// Open is the segment that the member is writing, or the zero value. The other members' reports of it may be of different ages.
+	Open ID `json:",omitzero"`
+	// HasDuplicates is true if the log has several items of one advertisement.
+	HasDuplicates bool `json:",omitzero"`
 }
 
 // Holding is what a member has of one segment. Live and Needs may be too high, but are 0 if there are no such items.
 type Holding struct {
-	Applied uint32 // the entries that the member has applied, which at an owner are those in its log
-	Live    uint32 // the length that includes all items that are alive according to an owner's log
-	Have    uint32 // the member has each item up to this number, unless that has been killed
-	Needs   uint32 // the length that includes all of the member's items
+	Applied uint32 `json:",omitzero"` // the entries that the member has applied, which at an owner are those in its log
+	Live    uint32 `json:",omitzero"` // the length that includes all items that are alive according to an owner's log
+	Have    uint32 `json:",omitzero"` // the member has each item up to this number, unless that has been killed
+	Needs   uint32 `json:",omitzero"` // the length that includes all of the member's items
 	// Items is the number of the member's items, and LiveItems that of the items that are alive according to an owner's log.
-	Items, LiveItems uint32
+	Items, LiveItems uint32 `json:",omitzero"`
 	// Bytes is the estimated size of the member's items, and LogBytes that of its entries.
-	Bytes, LogBytes uint64
+	Bytes, LogBytes uint64 `json:",omitzero"`
 	// IsLeaving is true if the member no longer promises to keep its items.
-	IsLeaving bool
+	IsLeaving bool `json:",omitzero"`
 	// IsIncoming is true if the member has started to copy further items.
-	IsIncoming bool
+	IsIncoming bool `json:",omitzero"`
 }
 
 // Promises reports whether others may count on the member for the items up to a name.
@@ -46,11 +52,52 @@ func (r Report) Promises(name Name) bool {
 func (r Report) PromisesLog(other Report) bool { return r.Role == Owner && r.HasApplied(other) }
 
 // HasApplied reports whether the member has applied all entries that another member has, apart from void ones.
-func (r Report) HasApplied(other Report) bool {
+func (r Report) HasApplied(other Report) bool { return r.Behind(other) == 0 }
+
+// Behind returns the number of entries that another member has applied, but this one has not.
+func (r Report) Behind(other Report) (entries uint64) {
 	for id, h := range other.Segments {
-		if id.Born > r.Forgotten && r.Segments[id].Applied < h.Applied {
-			return false
+		if own := r.Segments[id].Applied; id.Born > r.Forgotten && own < h.Applied {
+			entries += uint64(h.Applied - own)
 		}
 	}
-	return true
+	return entries
 }
+
+// Awaits reports whether the member has yet to apply the entry with the given name.
+func (r Report) Awaits(name Name) bool {
+	return name.Segment.Born > r.Forgotten && r.Segments[name.Segment].Applied < name.N
+}
+
+// HasItems reports whether the member has any item.
+func (r Report) HasItems() bool {
+	for _, h := range r.Segments {
+		if h.Needs > 0 {
+			return true
+		}
+	}
+	return false
+}
+
+// Bytes returns the estimated size of the member's items.
+func (r Report) Bytes() (bytes uint64) {
+	for _, h := range r.Segments {
+		bytes += h.Bytes
+	}
+	return bytes
+}
+
+// Outline returns a hash of the role, and of the state in which the member has each segment. It does not change while a segment only grows.
+func (r Report) Outline() uint64 {
+	type outline struct {
+		id                                       ID
+		hasItems, isShort, isLeaving, isIncoming bool
+	}
+	sum := uint64(r.Role) + uint64(r.Forgotten)<<2
+	for id, h := range r.Segments {
+		sum += maphash.Comparable(outlineSeed, outline{id, h.Needs > 0, h.Have < h.Live, h.IsLeaving, h.IsIncoming})
+	}
+	return sum
+}
+
+var outlineSeed = maphash.MakeSeed()

@@ -7,6 +7,8 @@ package segment
 import (
 	"cmp"
 	"fmt"
+	"strconv"
+	"strings"
 	"time"
 )
 
@@ -40,6 +42,21 @@ func (s ID) Compare(t ID) int {
 }
 
 func (s ID) String() string { return fmt.Sprintf("%d-%x", s.Born, s.Nonce) }
+
+// MarshalText returns the result of String.
+func (s ID) MarshalText() ([]byte, error) { return []byte(s.String()), nil }
+
+// UnmarshalText is the inverse of MarshalText.
+func (s *ID) UnmarshalText(text []byte) error {
+	born, nonce, _ := strings.Cut(string(text), "-")
+	time, bornErr := strconv.ParseInt(born, 10, 64)
+	n, nonceErr := strconv.ParseUint(nonce, 16, 64)
+	if bornErr != nil || nonceErr != nil {
+		return fmt.Errorf("%.40q is not the ID of a segment", text)
+	}
+	*s = ID{Born: Time(time), Nonce: n}
+	return nil
+}
 
 // Name identifies one entry for ever. The entries of a segment are numbered from 1.
 type Name struct {

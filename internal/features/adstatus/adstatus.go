@@ -17,6 +17,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/internal/base/userinput"
+	"github.com/signpost-index/signpost/internal/content/segment"
 )
 
 // State is the state of an advertisement, as storetheindex names it.
@@ -83,6 +84,8 @@ type Recent struct {
 	// Publisher and Height locate the advertisement. Height is 0 if it is unknown.
 	Publisher peer.ID `json:",omitempty"`
 	Height    uint64  `json:",omitzero"`
+	// Change is the log entry that other members must apply, if the pool has segments and the advertisement can affect their content.
+	Change segment.Name `json:",omitzero"`
 }
 
 // Stages holds the times at which an announced advertisement reached each processing stage.

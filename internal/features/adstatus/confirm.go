@@ -35,7 +35,7 @@ func (p *Pool) awaitsAny(behind []string, statuses []Ad) bool {
 	if p.awaits == nil || at.Publisher == "" {
 		return false
 	}
-	return slices.ContainsFunc(behind, func(find string) bool { return p.awaits(find, at.Publisher, at.Height) })
+	return slices.ContainsFunc(behind, func(find string) bool { return p.awaits(find, at.Publisher, at.Height, at.Change) })
 }
 
 // asPending converts a status to Pending with the given reason. It is used when an indexer has processed the

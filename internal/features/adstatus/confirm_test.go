@@ -10,6 +10,8 @@ import (
 
 	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/signpost-index/signpost/internal/content/segment"
 )
 
 func TestPoolReportsOnlyWhatSurvivesACrash(t *testing.T) {
@@ -98,7 +100,7 @@ func TestPoolAwaitsEveryIndexerThatKeepsThePublisher(t *testing.T) {
 	for _, keeps := range []bool{false, true} {
 		p := poolOf(t, has(publisher), has(publisher[:len(publisher)-1]+"x"), shelf{anAd: {State: Unknown}})
 		third := p.indexers()[2].Find
-		p.Awaiting(func(find string, id peer.ID, height uint64) bool {
+		p.Awaiting(func(find string, id peer.ID, height uint64, _ segment.Name) bool {
 			return keeps && find == third && id == publisher && height == 7
 		})
 		got, err := p.Ads(t.Context(), []cid.Cid{cid.MustParse(anAd)})

@@ -20,6 +20,7 @@ import (
 	"github.com/signpost-index/signpost/internal/base/text"
 	"github.com/signpost-index/signpost/internal/base/userinput"
 	"github.com/signpost-index/signpost/internal/cluster/fetch"
+	"github.com/signpost-index/signpost/internal/content/segment"
 	"github.com/signpost-index/signpost/internal/network/fair"
 	"github.com/signpost-index/signpost/internal/replicas/judge"
 )
@@ -69,7 +70,7 @@ type Pool struct {
 	timedOut   sync.Map      // the find URLs of indexers whose last request timed out
 
 	// awaits is the argument of Awaiting, or nil.
-	awaits func(find string, publisher peer.ID, height uint64) bool
+	awaits func(find string, publisher peer.ID, height uint64, change segment.Name) bool
 }
 
 var _ Source = (*Pool)(nil)
@@ -83,9 +84,9 @@ func NewPool(indexers func() []Indexer, client *http.Client) *Pool {
 }
 
 // Awaiting makes p wait for indexers that have not seen an advertisement yet, because it may remove content that they return.
-// The function reports whether the indexer with that find URL keeps the publisher, and is below the height, which is 0 if
-// unknown. Awaiting returns p, and must be called before any query. Signpost's own components use it.
-func (p *Pool) Awaiting(awaits func(find string, publisher peer.ID, height uint64) bool) *Pool {
+// The function reports whether the indexer with that find URL keeps the publisher, and has yet to process the
+// advertisement that the fields of Recent locate. Awaiting returns p, and must be called before any query. Signpost's own components use it.
+func (p *Pool) Awaiting(awaits func(find string, publisher peer.ID, height uint64, change segment.Name) bool) *Pool {
 	p.awaits = awaits
 	return p
 }

@@ -35,6 +35,9 @@ const (
 // If the needed replica has listed all of its content as closed ranges, it is also enough that the others have each of those ranges; see
 // pieces.go.
 func Compare(others []Replica, needed Replica, scope Scope, wanted int) Result {
+	if needed.Log != nil {
+		return compareLogs(others, needed, scope, wanted)
+	}
 	if scope != AllContent && needed.isEmptyHolder() {
 		// A holder without content needs no replicas. This shortcut is common, because most publishers add nothing between two handoffs.
 		return Result{Replicas: wanted}

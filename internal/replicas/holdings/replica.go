@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/internal/content/segment"
 	"github.com/signpost-index/signpost/internal/replicas/branch"
 )
 
@@ -52,6 +53,9 @@ func ReplicasOf(c admin.Coverage, known branch.Known) []Replica {
 			End:        branch.EndOf(c.ID, p.Ranges, p.Mark, p.Passed, p.Height).WithBeyond(p.BeyondGap),
 			PendingAds: p.Ahead - min(p.Above, p.Ahead),
 		}
+		if p.Log != nil {
+			replicas[i].End = branch.End{Indexer: c.ID}
+		}
 	}
 	return replicas
 }
@@ -67,6 +71,9 @@ func Without(replicas []Replica, omit func(Replica) bool) []Replica {
 
 // IsEmptyOwner reports whether the indexer owns the publisher, but has not stored any of its advertisements yet.
 func (r *Replica) IsEmptyOwner() bool {
+	if r.Log != nil {
+		return r.Role == admin.RoleOwner && !r.Log.HasItems()
+	}
 	isAtStart := len(r.Ranges) == 1 && r.Ranges[0] == admin.Range{From: r.Mark}
 	omitsCheckpoint := r.Mark == "" && r.Height > 0
 	hasOtherContent := r.OffChain || len(r.Spans) > 0 || r.Above > 0 || r.Top > 0
@@ -109,6 +116,10 @@ func Walked(p *admin.CoveredPublisher) uint64 { return p.Height + max(p.Above, p
 
 // MayMissRemovals reports whether the indexer that reported own has read less of the chain than the indexer that reported other.
 func MayMissRemovals(own, other *admin.CoveredPublisher) bool {
+	if own.Log != nil && other.Log != nil {
+		// Only an owner can pass its entries on. A holder is ahead for ever if it has applied entries that were lost with their owners.
+		return other.Log.Role != segment.Holder && !own.Log.HasApplied(other.Log.Report)
+	}
 	if own.Mark == other.Mark && own.Passed == "" && other.Passed == "" {
 		// Both replicas have the same checkpoint. Their heights can still differ, because a height may be an estimate, so compare only
 		// what they have read beyond the checkpoint.

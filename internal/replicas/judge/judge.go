@@ -32,7 +32,7 @@ type Reading struct {
 // End returns the last advertisement of the indexer's part of the chain. It returns the zero End if the indexer does
 // not report ranges (r.Plain).
 func (r *Reading) End() branch.End {
-	if r.Plain {
+	if r.Plain || r.Log != nil {
 		return branch.End{}
 	}
 	return branch.EndOf(r.Indexer, r.Ranges, r.Mark, r.Passed, r.Height)
@@ -146,6 +146,9 @@ func Readable(readings []Reading) bool {
 // Coverage is the part of [Publisher] that determines whether the indexers have processed the whole chain. It ignores the
 // outcomes of the advertisements, so it is the right check before an indexer leaves the pool.
 func Coverage(readings []Reading, numUnreported int) Judgement {
+	if slices.ContainsFunc(readings, func(r Reading) bool { return r.Log != nil }) {
+		return coverageOfLogs(readings, numUnreported)
+	}
 	newest := newestOf(readings)
 	var answering, all, order []holdings.Part
 	for i := range readings {

@@ -19,8 +19,12 @@ type Approval struct {
 //
 // The reports of the others must have been requested after the withdrawals in own were durable. Of two members that each count on the
 // other, at least one then sees the other's withdrawal, so no order of requests can delete the last replicas.
-func (p *Pool) Approve(member, publisher peer.ID, own segment.Report) (approval Approval) {
-	q := p.quorum()
+func (p *Pool) Approve(member, publisher peer.ID, own segment.Report) Approval {
+	return p.ApproveWith(p.Quorum(publisher), member, publisher, own)
+}
+
+// ApproveWith is like Approve, for a member that has got the quorum from an assigner.
+func (p *Pool) ApproveWith(q Quorum, member, publisher peer.ID, own segment.Report) (approval Approval) {
 	for _, id := range slices.SortedFunc(maps.Keys(own.Segments), segment.ID.Compare) {
 		switch holding := own.Segments[id]; {
 		case !holding.IsLeaving:
@@ -38,14 +42,14 @@ func (p *Pool) Approve(member, publisher peer.ID, own segment.Report) (approval 
 }
 
 // mayDrop reports whether the other members promise all replicas of the items up to a name.
-func (p *Pool) mayDrop(q quorum, member, publisher peer.ID, last segment.Name) bool {
+func (p *Pool) mayDrop(q Quorum, member, publisher peer.ID, last segment.Name) bool {
 	return last.N == 0 || q.isMetBy(p.matching(func(m *Member) bool {
-		return m.ID != member && !m.IsDown && m.Reports[publisher].Promises(last)
+		return m.ID != member && !m.IsDown && !m.IsDamaged && m.Reports[publisher].Promises(last)
 	}))
 }
 
 // mayDropLog reports whether the other members promise all replicas of a member's log.
-func (p *Pool) mayDropLog(q quorum, member, publisher peer.ID, own segment.Report) bool {
+func (p *Pool) mayDropLog(q Quorum, member, publisher peer.ID, own segment.Report) bool {
 	return q.isMetBy(p.matching(func(m *Member) bool {
 		return m.ID != member && !m.IsDown && m.Reports[publisher].PromisesLog(own)
 	}))

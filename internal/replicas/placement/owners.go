@@ -1,6 +1,7 @@
 package placement
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/libp2p/go-libp2p/core/peer"
@@ -16,28 +17,48 @@ func (pl *planner) planOwners(publisher peer.ID) (owners []*Member) {
 		logBytes = max(logBytes, logBytesOf(pl.Members[i].Reports[publisher]))
 	}
 	hasLog := func(m *Member) bool { return m.Reports[publisher].Role != segment.Holder }
-	hasRoom := func(m *Member) bool { return m.accepts(logBytes) || hasLog(m) && m.Room > 0 }
-	candidates := pl.matching(func(m *Member) bool { return !m.IsDraining && (hasLog(m) || hasRoom(m)) })
-	owners = pl.quorum.choose(rank(candidates,
-		func(m *Member) int { return count(hasRoom(m)) },
-		func(m *Member) int { return count(hasLog(m)) },
-		func(m *Member) int { return count(hasItems(m.Reports[publisher])) },
-		func(m *Member) int { return -pl.owned[m.ID] }))
-	if len(owners) < pl.Replicas || !hasRoom(owners[len(owners)-1]) {
+	hasRoom := func(m *Member) bool {
+		return hasLog(m) && m.Room > 0 || m.accepts(logBytes) && pl.Policy.Accepts(m.ID, publisher)
+	}
+	candidates := pl.matching(func(m *Member) bool {
+		return !m.IsDraining && (hasLog(m) || hasRoom(m)) && pl.Policy.Allows(m.ID, publisher)
+	})
+	slices.SortStableFunc(candidates, func(a, b *Member) int {
+		if order := cmp.Or(count(hasRoom(b))-count(hasRoom(a)), count(hasLog(b))-count(hasLog(a))); order != 0 {
+			return order
+		}
+		return cmp.Or(pl.Policy.Compare(publisher, a.ID, b.ID), cmp.Compare(b.Room, a.Room))
+	})
+	q := pl.Quorum(publisher)
+	owners = q.choose(candidates)
+	for _, m := range owners {
+		pl.plan.Owners[publisher] = append(pl.plan.Owners[publisher], m.ID)
+	}
+	if len(owners) < q.Members || !hasRoom(owners[len(owners)-1]) {
 		pl.plan.Cramped = append(pl.plan.Cramped, publisher)
 	}
 
 	for _, m := range pl.matching(func(m *Member) bool { return !m.IsDown }) {
-		report := m.Reports[publisher]
 		switch isChosen := slices.Contains(owners, m); {
 		case isChosen && !hasLog(m):
 			pl.add(m, Step{Verb: Own, Publisher: publisher, Bytes: logBytes})
-			pl.owned[m.ID]++
-		case !isChosen && hasLog(m) && pl.mayDropLog(pl.quorum, m.ID, publisher, report):
+			pl.Policy.Assign(m.ID, publisher)
+		case !isChosen && hasLog(m) && haveCaughtUp(q, owners, publisher, m.Reports[publisher]):
 			pl.add(m, Step{Verb: Disown, Publisher: publisher})
 		}
 	}
 	return owners
+}
+
+// toleratedLag is the number of entries by which an owner may seem to be behind, because its report is older than another.
+const toleratedLag = 4096
+
+// haveCaughtUp reports whether the chosen owners will have all of another owner's log soon after that has stopped writing.
+func haveCaughtUp(q Quorum, owners []*Member, publisher peer.ID, other segment.Report) bool {
+	return len(owners) == q.Members && !slices.ContainsFunc(owners, func(m *Member) bool {
+		own := m.Reports[publisher]
+		return m.IsDown || own.Role != segment.Owner || own.Behind(other) > toleratedLag
+	})
 }
 
 // planReader chooses the owner that reads a publisher's chain. If none has room, one of the others still applies the removals.
@@ -66,13 +87,4 @@ func logBytesOf(report segment.Report) (bytes uint64) {
 		bytes += holding.LogBytes
 	}
 	return bytes
-}
-
-func hasItems(report segment.Report) bool {
-	for _, holding := range report.Segments {
-		if holding.Needs > 0 {
-			return true
-		}
-	}
-	return false
 }

@@ -40,27 +40,38 @@ type Plan struct {
 	Steps []Step
 	// Readers has the owner that is to read each publisher's chain. A publisher has none while no owner responds.
 	Readers map[peer.ID]peer.ID
+	// Owners has the members that are to keep each publisher's log, best first.
+	Owners map[peer.ID][]peer.ID
 	// Cramped lists the publishers whose new content would not get all of its replicas, because too few members have room.
 	Cramped []peer.ID
-	// Unplaced is the size of the replicas of stored items that are missing, and for which no member has room.
+	// Unplaced is the size of the replicas of stored items that are missing, and for which no member has room. Short lists their
+	// publishers.
 	Unplaced uint64
+	Short    []peer.ID
+	// KeptIn has the zones that have one of those segments already.
+	KeptIn map[string]bool
 }
 
 // Plan returns the next steps for some publishers. readers is the field Readers of the preceding plan, and may be nil. If room is scarce,
 // the earlier publishers get it.
 func (p *Pool) Plan(publishers []peer.ID, readers map[peer.ID]peer.ID) Plan {
 	pl := &planner{
-		Pool:    &Pool{Members: slices.Clone(p.Members), Replicas: p.Replicas},
-		quorum:  p.quorum(),
-		plan:    Plan{Readers: make(map[peer.ID]peer.ID, len(publishers))},
-		owned:   make(map[peer.ID]int),
+		Pool: &Pool{Members: slices.Clone(p.Members), Policy: p.Policy},
+		plan: Plan{
+			Readers: make(map[peer.ID]peer.ID, len(publishers)), Owners: make(map[peer.ID][]peer.ID, len(publishers)),
+			KeptIn: make(map[string]bool),
+		},
 		read:    make(map[peer.ID]int),
 		sources: make(map[[2]peer.ID]bool),
 	}
-	for _, m := range p.Members {
-		for _, report := range m.Reports {
-			pl.owned[m.ID] += count(report.Role != segment.Holder)
+	if p.Policy == nil {
+		owned := make(map[peer.ID]int)
+		for _, m := range p.Members {
+			for _, report := range m.Reports {
+				owned[m.ID] += count(report.Role != segment.Holder)
+			}
 		}
+		pl.Policy = evenPolicy{replicas: p.Replicas, owned: owned}
 	}
 	for _, reader := range readers {
 		pl.read[reader]++
@@ -80,9 +91,7 @@ func (p *Pool) Plan(publishers []peer.ID, readers map[peer.ID]peer.ID) Plan {
 // planner is the state of one call of Plan.
 type planner struct {
 	*Pool   // a copy, in which Member.Room excludes what the steps so far need
-	quorum  quorum
 	plan    Plan
-	owned   map[peer.ID]int     // the number of logs, by member
 	read    map[peer.ID]int     // the number of chains, by reader
 	sources map[[2]peer.ID]bool // the targets and sources of the copies so far
 }

@@ -4,13 +4,17 @@
 // All of its functions are pure, and only compare the numbers in segment.Report. The package must not import anything that knows an
 // advertisement, a height or a position.
 //
-//	plan.go     the next steps for a pool: owners and readers (owners.go), copies and drops (segments.go)
+//	plan.go     the next steps for a pool: owners (owners.go), copies and drops (segments.go)
+//	policy.go   what operators and the load contribute to a plan
+//	elect.go    which owner reads a chain
 //	reading.go  what a reader needs to know about the other members
 //	approve.go  what a member may delete
-//	cover.go    whether lookups are complete without a member
+//	cover.go    whether lookups are complete without a member, and how many replicas there are
 package placement
 
 import (
+	"slices"
+
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/internal/content/segment"
@@ -21,6 +25,8 @@ type Pool struct {
 	// Members omits those that have been given up as lost. Ties are resolved in this order, so it should be stable.
 	Members  []Member
 	Replicas int
+	// Policy may be nil. All members are then equal, and each publisher gets the number Replicas.
+	Policy Policy
 }
 
 // Member is an indexer.
@@ -35,7 +41,11 @@ type Member struct {
 	IsDraining bool
 	// IsPaused is true if an operator has frozen the member. Other zones then take its place, whereas a zone that is full is waited for.
 	IsPaused bool
-	Reports  map[peer.ID]segment.Report // by publisher
+	// IsStandby is true if the member is to get segments only when no other can take them.
+	IsStandby bool
+	// IsDamaged is true if the member may have lost postings. Its promises then justify no drop.
+	IsDamaged bool
+	Reports   map[peer.ID]segment.Report // by publisher
 }
 
 // zone identifies a set of members that can fail together.
@@ -56,41 +66,41 @@ func (m *Member) accepts(bytes uint64) bool {
 	return !m.IsDown && !m.IsDraining && m.Room > 0 && m.Room >= bytes
 }
 
-// quorum is the number of members, and of distinct zones among them, that must keep a log or a segment.
-type quorum struct{ members, zones int }
+// Quorum is the number of members, and of distinct zones among them, that must keep a log or a segment.
+type Quorum struct{ Members, Zones int }
 
-// quorum requires different zones as far as the pool has them.
-func (p *Pool) quorum() quorum {
-	zones := make(map[zone]bool)
-	for i := range p.Members {
-		if m := &p.Members[i]; !m.IsDraining && !m.IsPaused {
+// Quorum returns the quorum for a publisher. It requires different zones as far as the pool has them.
+func (p *Pool) Quorum(publisher peer.ID) Quorum {
+	policy, zones := p.policy(), make(map[zone]bool)
+	replicas := policy.Replicas(publisher)
+	for i := 0; i < len(p.Members) && len(zones) < replicas; i++ {
+		if m := &p.Members[i]; !m.IsDraining && !m.IsPaused && policy.Allows(m.ID, publisher) {
 			zones[m.zone()] = true
 		}
 	}
-	return quorum{members: p.Replicas, zones: min(p.Replicas, len(zones))}
+	return Quorum{Members: replicas, Zones: len(zones)}
 }
 
-// choose returns the first of the candidates that can be part of one quorum. It returns fewer than q.members if they are no quorum.
-func (q quorum) choose(candidates []*Member) (chosen []*Member) {
-	zones, repeats := make(map[zone]bool, q.members), 0
+// choose returns the first of the candidates that can be part of one quorum. It returns fewer than q.Members if they are no quorum.
+func (q Quorum) choose(candidates []*Member) (chosen []*Member) {
+	repeats := 0
 	for _, m := range candidates {
-		if len(chosen) == q.members {
+		if len(chosen) == q.Members {
 			break
 		}
-		if zones[m.zone()] {
-			if repeats == q.members-q.zones {
+		if slices.ContainsFunc(chosen, func(other *Member) bool { return other.zone() == m.zone() }) {
+			if repeats >= q.Members-q.Zones {
 				continue
 			}
 			repeats++
 		}
-		zones[m.zone()] = true
 		chosen = append(chosen, m)
 	}
 	return chosen
 }
 
 // isMetBy reports whether some of the members are a quorum.
-func (q quorum) isMetBy(members []*Member) bool { return len(q.choose(members)) == q.members }
+func (q Quorum) isMetBy(members []*Member) bool { return len(q.choose(members)) == q.Members }
 
 // matching returns the members for which match is true.
 func (p *Pool) matching(match func(*Member) bool) (members []*Member) {

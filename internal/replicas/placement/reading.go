@@ -24,6 +24,11 @@ type Census struct {
 
 // Census returns the census for the reader of a publisher's chain, whose own report is given.
 func (p *Pool) Census(publisher peer.ID, reader segment.Report) Census {
+	return p.CensusWith(p.Quorum(publisher), publisher, reader)
+}
+
+// CensusWith is like Census, for a reader that has got the quorum from an assigner.
+func (p *Pool) CensusWith(q Quorum, publisher peer.ID, reader segment.Report) Census {
 	census := Census{Available: make(segment.Lengths), Replicated: make(segment.Lengths)}
 	for i := range p.Members {
 		m := &p.Members[i]
@@ -42,7 +47,6 @@ func (p *Pool) Census(publisher peer.ID, reader segment.Report) Census {
 	if len(census.Ahead) > 0 {
 		census.Divergent = nil // those owners may have the entries that explain the differences
 	}
-	q := p.quorum()
 	for id := range census.Available {
 		if n := p.replicatedLength(q, publisher, id); n > 0 {
 			census.Replicated[id] = n
@@ -51,11 +55,24 @@ func (p *Pool) Census(publisher peer.ID, reader segment.Report) Census {
 	return census
 }
 
+// NeedsCensus reports whether a reader has anything to adopt, replace or kill. That may be a false alarm if the reports have different ages.
+func (p *Pool) NeedsCensus(publisher peer.ID, reader segment.Report) bool {
+	if reader.HasDuplicates {
+		return true
+	}
+	for id, logged := range reader.Segments {
+		if !slices.ContainsFunc(p.Members, func(m Member) bool { return m.Reports[publisher].Segments[id].Have >= logged.Live }) {
+			return true
+		}
+	}
+	return slices.ContainsFunc(p.Members, func(m Member) bool { return !m.IsDown && diverges(m.Reports[publisher], reader) })
+}
+
 // diverges reports whether a member's items may differ from those in the reader's log, other than by lagging behind.
 func diverges(member, reader segment.Report) bool {
 	isCurrent := member.HasApplied(reader)
 	for id, holding := range member.Segments {
-		if id.Born <= reader.Forgotten {
+		if id.Born <= reader.Forgotten || id == reader.Open { // the reader has written all of its open segment
 			continue
 		}
 		logged := reader.Segments[id]
@@ -71,13 +88,13 @@ func diverges(member, reader segment.Report) bool {
 }
 
 // replicatedLength returns the highest number up to which the responding members promise all replicas of a segment's items.
-func (p *Pool) replicatedLength(q quorum, publisher peer.ID, id segment.ID) uint32 {
+func (p *Pool) replicatedLength(q Quorum, publisher peer.ID, id segment.ID) uint32 {
 	have := func(m *Member) uint32 { return m.Reports[publisher].Segments[id].Have }
 	promising := p.matching(func(m *Member) bool {
-		return !m.IsDown && m.Reports[publisher].Promises(segment.Name{Segment: id, N: 1})
+		return !m.IsDown && !m.IsDamaged && m.Reports[publisher].Promises(segment.Name{Segment: id, N: 1})
 	})
 	slices.SortStableFunc(promising, func(a, b *Member) int { return cmp.Compare(have(b), have(a)) })
-	if chosen := q.choose(promising); len(chosen) == q.members {
+	if chosen := q.choose(promising); len(chosen) == q.Members {
 		return have(chosen[len(chosen)-1])
 	}
 	return 0

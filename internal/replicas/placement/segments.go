@@ -13,19 +13,29 @@ import (
 type segmentPlan struct {
 	publisher peer.ID
 	id        segment.ID
+	quorum    Quorum
+	isOpen    bool   // a responding member is writing it
 	needs     uint32 // the length that includes the items of all members
 	bytes     uint64 // the size of the largest replica
 }
 
 func (s *segmentPlan) at(m *Member) segment.Holding { return m.Reports[s.publisher].Segments[s.id] }
 
-func (s *segmentPlan) isCompleteAt(m *Member) bool { return s.at(m).Have >= s.needs }
+// isCompleteAt reports whether a member has all items, or gets the rest together with their entries.
+func (s *segmentPlan) isCompleteAt(m *Member) bool {
+	return s.at(m).Have >= s.needs || s.isOpen && !m.IsDown && m.Room > 0 && keepsUp(m.Reports[s.publisher], s.id)
+}
+
+// keepsUp reports whether a member is an owner that has all items of a segment that its log knows.
+func keepsUp(r segment.Report, id segment.ID) bool {
+	return r.Role == segment.Owner && r.Segments[id].Applied > 0 && r.Segments[id].Have >= r.Segments[id].Live
+}
 
 func (s *segmentPlan) missingBytes(m *Member) uint64 { return s.bytes - s.at(m).Bytes }
 
 // planSegments adds the copies and drops that give each segment of a publisher exactly its replicas.
 func (pl *planner) planSegments(publisher peer.ID, owners []*Member) {
-	forgotten := pl.forgotten(publisher)
+	forgotten, q, unplaced := pl.forgotten(publisher), pl.Quorum(publisher), pl.plan.Unplaced
 	segments := make(map[segment.ID]*segmentPlan)
 	isUsed := make(map[*Member]bool) // the members that have or get items of the publisher
 	for i := range pl.Members {
@@ -35,10 +45,11 @@ func (pl *planner) planSegments(publisher peer.ID, owners []*Member) {
 				continue
 			}
 			if segments[id] == nil {
-				segments[id] = &segmentPlan{publisher: publisher, id: id}
+				segments[id] = &segmentPlan{publisher: publisher, id: id, quorum: q}
 			}
 			s := segments[id]
 			s.needs, s.bytes = max(s.needs, holding.Needs), max(s.bytes, holding.Bytes)
+			s.isOpen = s.isOpen || !m.IsDown && m.Reports[publisher].Open == id
 			isUsed[m] = isUsed[m] || holding.Needs > 0
 		}
 	}
@@ -51,6 +62,9 @@ func (pl *planner) planSegments(publisher peer.ID, owners []*Member) {
 			isUsed[m] = true
 		}
 	}
+	if pl.plan.Unplaced > unplaced {
+		pl.plan.Short = append(pl.plan.Short, publisher)
+	}
 }
 
 // chooseKeepers returns the members that are to have a segment. It moves as little as possible, and keeps a publisher's segments together.
@@ -60,20 +74,26 @@ func (pl *planner) chooseKeepers(s *segmentPlan, owners []*Member, isUsed map[*M
 	}
 	candidates := pl.matching(func(m *Member) bool {
 		isRestarting := m.IsDown && slices.Contains(owners, m) && s.at(m).Have > 0 // it gets the rest of the reader's segment later
-		return !m.IsDraining && (s.isCompleteAt(m) || m.accepts(s.missingBytes(m)) || isRestarting)
+		hasRoom := m.accepts(s.missingBytes(m)) || s.at(m).IsIncoming && m.accepts(0)
+		mayCopy := hasRoom && pl.Policy.Allows(m.ID, s.publisher) && pl.Policy.Accepts(m.ID, s.publisher)
+		return !m.IsDraining && (s.isCompleteAt(m) || mayCopy || isRestarting)
 	})
-	return pl.quorum.choose(rank(candidates,
+	return s.quorum.choose(rank(candidates,
 		func(m *Member) int { return count(s.isCompleteAt(m)) },
 		func(m *Member) int { return count(s.at(m).Needs > 0 || s.at(m).IsIncoming) },
 		func(m *Member) int { return count(slices.Contains(owners, m)) },
+		func(m *Member) int { return count(!m.IsStandby) },
 		func(m *Member) int { return count(isUsed[m]) }))
 }
 
 func (pl *planner) planCopies(s *segmentPlan, keepers []*Member) {
 	if s.needs > 0 {
-		pl.plan.Unplaced += uint64(pl.Replicas-len(keepers)) * s.bytes
+		pl.plan.Unplaced += uint64(s.quorum.Members-len(keepers)) * max(s.bytes, 1)
 	}
 	for _, target := range keepers {
+		if len(keepers) < s.quorum.Members && target.Zone != "" {
+			pl.plan.KeptIn[target.Zone] = true
+		}
 		if target.IsDown {
 			continue
 		}
@@ -81,11 +101,12 @@ func (pl *planner) planCopies(s *segmentPlan, keepers []*Member) {
 		if len(sources) == 0 && s.isCompleteAt(target) && s.at(target).IsIncoming {
 			pl.add(target, Step{Verb: Abandon, Publisher: s.publisher, Segment: s.id})
 		}
-		if len(sources) == 0 {
+		if len(sources) == 0 || s.isCompleteAt(target) && !s.at(target).IsIncoming {
 			continue
 		}
 		// All copies between two members share one scan of the source's postings.
 		source := rank(sources,
+			func(m *Member) int { return count(!m.IsDamaged) },
 			func(m *Member) int { return int(min(s.at(m).Have, s.needs)) },
 			func(m *Member) int { return count(pl.sources[[2]peer.ID{target.ID, m.ID}]) })[0]
 		pl.sources[[2]peer.ID{target.ID, source.ID}] = true
@@ -99,7 +120,7 @@ func (pl *planner) planDrops(s *segmentPlan, keepers []*Member) {
 		holding := s.at(m)
 		// An owner may keep promising a segment without items. A drop would only seal it, if the owner is writing to it.
 		hasAnything := holding.Needs > 0 || holding.IsIncoming || holding.Have > 0 && m.Reports[s.publisher].Role == segment.Holder
-		if hasAnything && pl.mayDrop(pl.quorum, m.ID, s.publisher, segment.Name{Segment: s.id, N: holding.Needs}) {
+		if hasAnything && pl.mayDrop(s.quorum, m.ID, s.publisher, segment.Name{Segment: s.id, N: holding.Needs}) {
 			pl.add(m, Step{Verb: Drop, Publisher: s.publisher, Segment: s.id})
 		}
 	}

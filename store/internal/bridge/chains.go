@@ -33,7 +33,7 @@ func (b *Bridge) AdState(ad cid.Cid) (st chains.AdState, ok bool, err error) {
 	}
 	st = chains.AdState{
 		Publisher: status.Publisher, Verdict: reconcile.VerdictOf(status.Outcome), Reason: status.Reason, Time: status.Time,
-		Trouble: status.Trouble, Durable: status.IsSettled,
+		Trouble: status.Trouble, Durable: status.IsSettled, IsElsewhere: status.IsElsewhere, Change: status.Change,
 	}
 	if st.Verdict == rows.Pending && !b.s.Takes(st.Publisher) {
 		st.Verdict, st.Trouble = rows.SkippedFrozen, rows.Trouble{}

@@ -6,6 +6,7 @@ import (
 	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
 
+	"github.com/signpost-index/signpost/internal/content/segment"
 	"github.com/signpost-index/signpost/store/internal/engine"
 	"github.com/signpost-index/signpost/store/internal/exchange"
 	"github.com/signpost-index/signpost/store/internal/records"
@@ -226,6 +227,10 @@ type AdState struct {
 
 	Trouble rows.Trouble // retry state, if the ad is waiting to be applied
 	Durable bool         // this status would survive a power loss
+
+	// IsElsewhere and Change are the same as in reconcile.Status.
+	IsElsewhere bool
+	Change      segment.Name
 }
 
 // Indexed reports whether the ad was applied to this store.

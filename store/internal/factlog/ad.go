@@ -287,3 +287,14 @@ func adjust(counter *uint64, up bool) {
 		*counter--
 	}
 }
+
+// NewestEntry returns the name of the newest entry about the advertisement, or the zero value if there is none.
+func (a *Ad) NewestEntry() segment.Name {
+	var newest facts.Version
+	for _, e := range a.entries {
+		if !e.StandIn && e.Version().Compare(newest) > 0 {
+			newest = e.Version()
+		}
+	}
+	return newest.Name
+}

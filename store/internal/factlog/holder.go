@@ -16,20 +16,28 @@ import (
 // Own makes the store an owner of a publisher's log, or renews the promise that WithdrawLog has ended. A new owner has an empty log, which
 // Follow fills. Own returns ErrBusy while the store is still deleting an earlier log.
 func (c *Store) Own(publisher peer.ID) error {
-	return c.updateNow("become an owner of", publisher, func(t *Tx) error {
-		if t.Head.IsShedding {
-			return ErrBusy
+	return c.updateNow("become an owner of", publisher, (*Tx).own)
+}
+
+// OwnSoon is like Own, but does not wait until the change is durable.
+func (c *Store) OwnSoon(publisher peer.ID) error {
+	_, err := c.Update("become an owner of", publisher, (*Tx).own)
+	return err
+}
+
+func (t *Tx) own() error {
+	if t.Head.IsShedding || t.Head.IsHolder && t.Head.Purging {
+		return ErrBusy
+	}
+	if t.Head.IsHolder {
+		t.Head = rows.LogHead{Forgotten: t.Head.Forgotten, LastSegment: t.Head.LastSegment, IsConverted: t.Head.IsConverted}
+		for _, number := range t.segmentNumbers() {
+			t.changeSegment(number).Followed = 0
 		}
-		if t.Head.IsHolder {
-			t.Head = rows.LogHead{Forgotten: t.Head.Forgotten, LastSegment: t.Head.LastSegment, IsConverted: t.Head.IsConverted}
-			for _, number := range t.segmentNumbers() {
-				t.changeSegment(number).Followed = 0
-			}
-		}
-		t.Head.IsLeaving = false
-		t.Observe(t.Tick()) // a log without entries exists only if its head differs from the zero value
-		return nil
-	})
+	}
+	t.Head.IsLeaving = false
+	t.Observe(t.Tick()) // a log without entries exists only if its head differs from the zero value
+	return nil
 }
 
 // becomeHolder ends the log, and leaves the deletion of its rows to the upkeep.

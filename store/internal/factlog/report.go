@@ -4,6 +4,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/internal/content/segment"
+	"github.com/signpost-index/signpost/store/internal/engine"
 	"github.com/signpost-index/signpost/store/internal/rows"
 )
 
@@ -11,13 +12,27 @@ import (
 func (c *Store) Report(publisher peer.ID) (report segment.Report, err error) {
 	err = c.viewDurable(publisher, func(t *Tx) {
 		report = segment.Report{Role: roleOf(&t.Head), Forgotten: t.Head.Voided(), Segments: make(map[segment.ID]segment.Holding)}
+		report.HasDuplicates = t.hasDuplicates()
 		for _, s := range t.liveSegments() {
 			if holding := holdingOf(s); holding != (segment.Holding{}) {
 				report.Segments[s.ID] = holding
 			}
 		}
 	})
+	c.s.ReadView(func() {
+		if l := c.logs[publisher]; l != nil && l.open != 0 {
+			report.Open = l.segments[l.open].ID
+		}
+	})
 	return report, err
+}
+
+func (t *Tx) hasDuplicates() (found bool) {
+	t.Fail(engine.ScanPrefix(t.reader, rows.LogKey(rows.PrefixDuplicated, t.log.number), func(_, _ []byte) error {
+		found = true
+		return engine.ErrStop
+	}))
+	return found
 }
 
 func roleOf(head *rows.LogHead) segment.Role {
@@ -43,4 +58,10 @@ func holdingOf(s rows.Segment) segment.Holding {
 		IsLeaving:  s.IsLeaving,
 		IsIncoming: s.Incoming.Stage != rows.NotCopying,
 	}
+}
+
+// Exists reports whether the store keeps a publisher's log, or a cursor of it.
+func (c *Store) Exists(publisher peer.ID) (exists bool) {
+	c.s.ReadView(func() { exists = c.logs[publisher] != nil })
+	return exists
 }

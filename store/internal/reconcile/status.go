@@ -9,6 +9,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/internal/content/facts"
+	"github.com/signpost-index/signpost/internal/content/segment"
 	"github.com/signpost-index/signpost/store/internal/factlog"
 	"github.com/signpost-index/signpost/store/internal/rows"
 )
@@ -22,12 +23,19 @@ type Status struct {
 	Trouble   rows.Trouble // the state of the retries, if the advertisement is waiting
 	// IsSettled is true if the advertisement's effect is complete, and survives a power loss.
 	IsSettled bool
+	// IsElsewhere is true if the advertisement has items, but this store has none of them.
+	IsElsewhere bool
+	// Change is the entry that other members must apply before their answers reflect the advertisement. It is the zero value if the
+	// advertisement can affect only its own item.
+	Change segment.Name
 }
 
 // outcomeOf returns the outcome of an advertisement, and the reason of a waiver.
 func (t *tx) outcomeOf(a *factlog.Ad) (facts.Outcome, string) {
 	isSuperseded := a.Kind == facts.Addition && t.IsSuperseded(a)
 	switch {
+	case len(a.Items) > 0 && !isSuperseded && localItem(a) == 0 && t.QueueOf(a) == rows.Unstored:
+		return facts.Pending, "" // its item is lost
 	case len(a.Items) > 0 && !isSuperseded:
 		return facts.Applied, ""
 	case a.Waiver != nil && !(isSuperseded && a.Waiver.Outcome == facts.Applied):
@@ -85,14 +93,19 @@ func (r *Reader) StatusIn(publisher peer.ID, ad cid.Cid) (st Status, err error) 
 	}
 	err = r.Logs.ViewDurable(publisher, func(durable *factlog.Tx) {
 		before := (&tx{Tx: durable, r: r}).statusOf(durable.Ad(newest.ID))
-		st.IsSettled = before.Outcome == st.Outcome
+		st.IsSettled = before.Outcome == st.Outcome && before.IsElsewhere == st.IsElsewhere
 	})
 	return st, err
 }
 
 func (t *tx) statusOf(a *factlog.Ad) Status {
 	outcome, reason := t.outcomeOf(a)
-	return Status{Publisher: t.Publisher(), Outcome: outcome, Reason: reason, Time: a.Time.Wall(), Trouble: a.Trouble()}
+	st := Status{Publisher: t.Publisher(), Outcome: outcome, Reason: reason, Time: a.Time.Wall(), Trouble: a.Trouble()}
+	st.IsElsewhere = outcome == facts.Applied && len(a.Items) > 0 && localItem(a) == 0
+	if isOnlyItem := a.Kind == facts.Addition && t.Context(a.Context).Items() == 1; a.Kind.HasContext() && !isOnlyItem {
+		st.Change = a.NewestEntry()
+	}
+	return st
 }
 
 // Status returns the status of an advertisement. If several publishers serve it, one that has applied it takes precedence.
@@ -180,4 +193,23 @@ func (r *Reader) SetTrouble(publisher peer.ID, ad cid.Cid, trouble rows.Trouble)
 		}
 		return nil
 	})
+}
+
+// Work is what a log lists as unfinished.
+type Work struct {
+	Unread, Unstored uint64 // the numbers of advertisements to be fetched
+	NeedsHead        bool
+	IsLocal          bool // there is work for Reconcile
+}
+
+// IsDone reports whether the reader has nothing to do until the publisher has a new head.
+func (w Work) IsDone() bool { return w == Work{} }
+
+// Work returns what a publisher's log lists as unfinished.
+func (r *Reader) Work(publisher peer.ID) Work {
+	head := r.Logs.Head(publisher)
+	return Work{
+		Unread: head.Queued[rows.Unread], Unstored: head.Queued[rows.Unstored], NeedsHead: head.Reading.NeedsHead,
+		IsLocal: hasLocalWork(&head) || head.Reading.NeedsReset,
+	}
 }

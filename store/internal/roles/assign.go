@@ -178,3 +178,26 @@ func revisitSkipped(t *state.Tx, id peer.ID, at rows.Stand) error {
 	}
 	return chains.AddRequests(t, id, rows.RequestSkipped(at))
 }
+
+// SetRole durably changes the role for a publisher whose log says what the store has, so that the role needs no ranges. It works while the
+// store is frozen.
+func SetRole(s *state.State, publishers []peer.ID, role rows.Role, at time.Time) error {
+	return s.Administer("change roles", func() error {
+		for _, publisher := range publishers {
+			if err := rows.CheckPeer("publisher", publisher); err != nil {
+				return err
+			}
+			a := rows.Assignment{Publisher: publisher, Role: role, Time: at}
+			if role == rows.RoleOwner {
+				a = a.WithRange(rows.Range{}, 0)
+			}
+			if s.Known(publisher).Assignment.Role == role {
+				continue
+			}
+			if _, err := s.Update(func(t *state.Tx) error { return t.Assign(a) }); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+}

@@ -73,6 +73,9 @@ func (h Holdings) domain() holdings.Domain {
 func (h Holdings) lostName() string { return lost.Of(h.Coverage.ID).Name() }
 
 func (h Holdings) end(p *admin.CoveredPublisher) branch.End {
+	if p.Log != nil {
+		return branch.End{Indexer: h.Coverage.ID}
+	}
 	return branch.EndOf(h.Coverage.ID, p.Ranges, p.Mark, p.Passed, p.Height).WithBeyond(p.BeyondGap)
 }
 
@@ -133,6 +136,12 @@ func (h Holdings) withProgressOf(direct Holdings) Holdings {
 	for i := range h.Coverage.Publishers {
 		p := &h.Coverage.Publishers[i]
 		q := direct.shards.find(p.Publisher)
+		if q != nil && p.Log != nil && q.Log != nil {
+			if direct.AsOf.After(h.AsOf) {
+				*p = *q
+			}
+			continue
+		}
 		if q == nil || !slices.Equal(p.Ranges, q.Ranges) || !slices.Equal(p.Spans, q.Spans) || !slices.Equal(p.Borrowed, q.Borrowed) {
 			continue
 		}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
+	"github.com/signpost-index/signpost/internal/content/segment"
 	"github.com/signpost-index/signpost/internal/replicas/holdings"
 )
 
@@ -48,9 +49,12 @@ func (c *Coverage) ReplacementFor(backend string, publisher peer.ID, height uint
 
 // Awaits reports whether a writable backend stores content that the publisher's advertisement at the given height may remove. A height of 0
 // means unknown. The checkpoint of a backend that is reapplying older removals does not show which of them it has applied.
-func (c *Coverage) Awaits(backend string, publisher peer.ID, height uint64) bool {
+func (c *Coverage) Awaits(backend string, publisher peer.ID, height uint64, change segment.Name) bool {
 	shard := c.shards[shardOf(publisher)]
 	return shard != nil && !slices.Contains(c.unwritable, backend) && slices.ContainsFunc(shard.supply[publisher], func(h holding) bool {
+		if h.Log != nil {
+			return h.backend == backend && h.Log.Awaits(change)
+		}
 		return h.backend == backend && (h.Following || holdings.MustProcess(h.Ranges, h.Height, height))
 	})
 }

@@ -1,0 +1,77 @@
+package indexer
+
+import (
+	"cmp"
+	"context"
+
+	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/signpost-index/signpost/indexer/internal/backfill"
+	"github.com/signpost-index/signpost/indexer/internal/replication"
+	"github.com/signpost-index/signpost/ingest"
+	"github.com/signpost-index/signpost/internal/cluster/httpclients"
+)
+
+// hasSegments reports whether the indexer is a member of a pool that replicates segments.
+func (ix *Indexer) hasSegments() bool {
+	return ix.store.Reader != nil && ix.cfg.AssignedOnly && len(ix.cfg.IndexSecret) > 0
+}
+
+const (
+	// A copy needs about copyBytesPerItem of memory for each item. It may use a quarter as much as the store, or minCopyMemory.
+	copyBytesPerItem = 40
+	minCopyMemory    = 64 << 20
+)
+
+// newMember returns nil unless hasSegments is true.
+func (ix *Indexer) newMember() *replication.Member {
+	if !ix.hasSegments() {
+		return nil
+	}
+	client := httpclients.Member(ix.cfg.host)
+	client.Timeout = 0
+	return replication.New(replication.Config{
+		Self:         ix.id,
+		Zone:         ix.cfg.Zone,
+		Store:        ix.store,
+		Liveness:     ix.liveness,
+		Members:      ix.poolMap.Members,
+		MayKeep:      func(member, publisher peer.ID) bool { return ix.poolMap.View().MayKeep(member, publisher) },
+		Replicas:     ix.poolMap.Replicas,
+		MayRead:      func(publisher peer.ID) bool { return ix.admitPoll(publisher) == nil },
+		IsUnwritable: func() bool { return ix.replica.Unwritable() },
+		IsDamaged: func() bool {
+			return ix.damage.Detail() != "" || ix.damage.Incomplete() || ix.store.Condition().LostShare > 0
+		},
+		IsRestored: func(publisher peer.ID) bool { return ix.restored.Waiting(publisher) },
+		Release: func(ctx context.Context, publishers []peer.ID) (map[peer.ID]error, error) {
+			return ix.handover.ReleaseAll(ctx, publishers)
+		},
+		SegmentBytes: ix.segmentBytes,
+		CopyItems:    int(max(ix.cfg.StoreMemory/4, minCopyMemory) / copyBytesPerItem),
+		HTTP:         client,
+		Token:        backfill.Token(ix.cfg.IndexSecret),
+		Log:          ix.log,
+	})
+}
+
+// segmentsPerMachine is the number of complete segments that fill a machine. A segment is the unit in which content moves.
+const segmentsPerMachine = 256
+
+// segmentBytes returns the size at which a segment is sealed.
+func (ix *Indexer) segmentBytes() uint64 {
+	const unknownCapacity = 1 << 40
+	space := ix.space()
+	if space.Room < 0 {
+		return unknownCapacity / segmentsPerMachine
+	}
+	return uint64(cmp.Or(space.Capacity(), unknownCapacity)) / segmentsPerMachine
+}
+
+// peers returns the value of ingest.Config.Peers.
+func (ix *Indexer) peers() ingest.Peers {
+	if ix.member == nil {
+		return nil
+	}
+	return ix.member
+}
