@@ -164,7 +164,7 @@ func (ix *Indexer) space() diskwatch.Space {
 
 // noticeRestore marks the data directory as restored if its files have been replaced by copies.
 func (ix *Indexer) noticeRestore() error {
-	if ix.store.Reader == nil || ix.cfg.DataDir == "" {
+	if ix.store.Reader == nil || ix.cfg.DataDir == "" || ix.cfg.storeFS != nil { // a simulated store is not in that directory
 		return nil
 	}
 	replaced, err := restore.MarkIfReplaced(ix.cfg.DataDir)

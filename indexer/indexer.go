@@ -396,6 +396,8 @@ func (ix *Indexer) Run(ctx context.Context) error {
 	if ix.recent != nil {
 		g.Go(func() error { return ix.recent.Run(ctx) })
 		g.Go(ix.afterPolicy(ctx, ix.repairer.Run))
+	}
+	if ix.recent != nil || ix.member != nil {
 		g.Go(func() error { return ix.newRestorer().Run(ctx) })
 	}
 	if ix.mirror != nil && ix.cfg.MirrorPruneInterval > 0 {

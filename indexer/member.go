@@ -1,7 +1,6 @@
 package indexer
 
 import (
-	"cmp"
 	"context"
 
 	"github.com/libp2p/go-libp2p/core/peer"
@@ -47,25 +46,13 @@ func (ix *Indexer) newMember() *replication.Member {
 		Release: func(ctx context.Context, publishers []peer.ID) (map[peer.ID]error, error) {
 			return ix.handover.ReleaseAll(ctx, publishers)
 		},
-		SegmentBytes: ix.segmentBytes,
+		Space:        ix.space,
+		IsIncomplete: ix.damage.Incomplete,
 		CopyItems:    int(max(ix.cfg.StoreMemory/4, minCopyMemory) / copyBytesPerItem),
 		HTTP:         client,
 		Token:        backfill.Token(ix.cfg.IndexSecret),
 		Log:          ix.log,
 	})
-}
-
-// segmentsPerMachine is the number of complete segments that fill a machine. A segment is the unit in which content moves.
-const segmentsPerMachine = 256
-
-// segmentBytes returns the size at which a segment is sealed.
-func (ix *Indexer) segmentBytes() uint64 {
-	const unknownCapacity = 1 << 40
-	space := ix.space()
-	if space.Room < 0 {
-		return unknownCapacity / segmentsPerMachine
-	}
-	return uint64(cmp.Or(space.Capacity(), unknownCapacity)) / segmentsPerMachine
 }
 
 // peers returns the value of ingest.Config.Peers.

@@ -65,7 +65,7 @@ func (ix *Indexer) newRepairer() *peersync.Repairer {
 	})
 }
 
-// newRestorer must be called only if ix.repairer is not nil.
+// newRestorer must be called only if ix.repairer or ix.member is not nil.
 func (ix *Indexer) newRestorer() *damage.Restorer {
 	return &damage.Restorer{
 		Record:       ix.damage,
@@ -75,6 +75,7 @@ func (ix *Indexer) newRestorer() *damage.Restorer {
 		Coverage:     ix.admin.Keeper.Coverage,
 		LastCoverage: ix.admin.Keeper.LastCoverage,
 		HasCompared:  ix.repairer.HasCompared,
+		Member:       ix.member,
 		WithoutSync: func(publisher peer.ID, fn func() error) error {
 			ix.ingester.Forget(publisher)
 			defer ix.liveness.Sync(peer.AddrInfo{ID: publisher})

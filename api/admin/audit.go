@@ -11,6 +11,8 @@ import (
 	"github.com/felixge/httpsnoop"
 	"golang.org/x/time/rate"
 	"gopkg.in/natefinch/lumberjack.v2"
+
+	"github.com/signpost-index/signpost/internal/cluster/roleops"
 )
 
 // Audit logs the admin requests that require MayAct and those that were refused, with their caller and outcome. A nil
@@ -81,7 +83,8 @@ func (a *Audit) logChanges(h http.Handler, caller Caller) http.Handler {
 // actionLevel returns the log level of an action. The requests that assigners send periodically, or for every publisher, would bury
 // everything else in the daemon's log. The assigner reports those that fail.
 func actionLevel(r *http.Request) slog.Level {
-	if path := r.URL.Path; strings.HasPrefix(path, PoolMapPath) || path == PoolStatePath || path == openPath {
+	path := r.URL.Path
+	if strings.HasPrefix(path, PoolMapPath) || path == PoolStatePath || path == openPath || path == roleops.OrdersPath {
 		return slog.LevelDebug
 	}
 	return slog.LevelInfo

@@ -109,6 +109,8 @@ type NodeStatus struct {
 	// StoredBytes is the size of the store on disk. QuotaBytes is the limit of the data directory, or 0 if there is none.
 	StoredBytes int64
 	QuotaBytes  int64 `json:",omitzero"`
+	// SegmentRoom is the size of the segments that the indexer can still copy, as reports estimate it, or -1 if there is no limit.
+	SegmentRoom int64 `json:",omitzero"`
 	// QuotaUsage is the usage of the quota that is compared with FreezePercent. It includes the space that is reserved for
 	// compactions.
 	QuotaUsage float64 `json:",omitzero"`

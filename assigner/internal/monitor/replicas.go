@@ -54,14 +54,14 @@ func shortfalls(members []pool.Seen, replication int, requests intents.Requests)
 // countReplicas counts the replicas of all publishers on the members that respond or are restarting.
 func countReplicas(members []pool.Seen, replication int, requests intents.Requests) map[peer.ID]shortfall {
 	type replicas struct {
-		owners       int
-		parts        []holdings.Part
-		kept, absent []segment.Report
-		hasContent   bool
-		hidden       bool // some indexer hides the content
-		deleted      bool // the pool has deleted the content
-		unexpired    bool // some indexer has not found the publisher to have expired
-		plain        bool // some indexer does not report which ranges of the chain it stores
+		owners     int
+		parts      []holdings.Part
+		logs       logReplicas
+		hasContent bool
+		hidden     bool // some indexer hides the content
+		deleted    bool // the pool has deleted the content
+		unexpired  bool // some indexer has not found the publisher to have expired
+		plain      bool // some indexer does not report which ranges of the chain it stores
 	}
 	all := make(map[peer.ID]*replicas)
 	for _, m := range members {
@@ -76,11 +76,7 @@ func countReplicas(members []pool.Seen, replication int, requests intents.Reques
 			}
 			r.hasContent = r.hasContent || role.Mark != "" || len(role.Spans)+len(role.Borrowed) > 0
 			r.unexpired = r.unexpired || !pool.HasExpired(role)
-			if role.Log != nil && m.Missing && !m.Resting {
-				r.absent = append(r.absent, role.Log.Report)
-			} else if role.Log != nil {
-				r.kept = append(r.kept, role.Log.Report)
-			}
+			r.logs.add(m.ID(), role.Log, m.Missing && !m.Resting)
 			if m.Missing && !m.Resting {
 				r.parts = append(r.parts, holdings.Part{Layout: role.Layout}.OrderOnly())
 				continue
@@ -107,8 +103,8 @@ func countReplicas(members []pool.Seen, replication int, requests intents.Reques
 			counts[id] = s
 			continue
 		}
-		if len(r.kept)+len(r.absent) > 0 {
-			s.stored = placement.Redundancy(r.kept, r.absent, wanted)
+		if len(r.logs.kept)+len(r.logs.absent) > 0 {
+			s.stored = r.logs.count(wanted)
 			counts[id] = s
 			continue
 		}
@@ -123,6 +119,33 @@ func countReplicas(members []pool.Seen, replication int, requests intents.Reques
 		counts[id] = s
 	}
 	return counts
+}
+
+// logReplicas has the reports about one publisher in a pool that has segments.
+type logReplicas struct {
+	kept     []segment.Report
+	absent   map[peer.ID]segment.Report
+	replaced []peer.ID
+}
+
+func (r *logReplicas) add(member peer.ID, log *admin.Log, isAbsent bool) {
+	switch {
+	case log == nil:
+	case !isAbsent:
+		r.kept, r.replaced = append(r.kept, log.Report), append(r.replaced, log.Replaces...)
+	case r.absent == nil:
+		r.absent = map[peer.ID]segment.Report{member: log.Report}
+	default:
+		r.absent[member] = log.Report
+	}
+}
+
+// count returns the number of replicas, up to a limit.
+func (r *logReplicas) count(limit int) int {
+	for _, member := range r.replaced {
+		delete(r.absent, member)
+	}
+	return placement.Redundancy(r.kept, slices.Collect(maps.Values(r.absent)), limit)
 }
 
 // wantedReplicas returns a function that returns the number of replicas that a publisher should have.

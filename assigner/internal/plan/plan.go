@@ -138,6 +138,7 @@ type Indexer struct {
 	// Room is the number of bytes that the indexer can store before it freezes, or negative if unknown. Stored is the
 	// number of bytes in use.
 	Room, Stored int64
+	SegmentRoom  int64 // as in admin.NodeStatus
 	// Growth is the recent growth of Stored, in bytes per second. Watched is true once the growth has been observed for
 	// a day. Until then, Growth is not reliable.
 	Growth  float64

@@ -100,16 +100,16 @@ func (h *Held) report() segment.Report {
 	return segment.Report{}
 }
 
-// roomForCopies returns the value of placement.Member.Room. It leaves a margin for the errors of estimates, and for new advertisements.
+// roomForCopies returns the value of placement.Member.Room.
 func (ix *Indexer) roomForCopies() uint64 {
-	const unlimited, marginShare = 1 << 60, 16
+	const unlimited = 1 << 60
 	switch {
 	case ix.Frozen:
 		return 0
-	case ix.Room < 0:
+	case ix.SegmentRoom < 0:
 		return unlimited
 	}
-	return uint64(max(ix.Room-(ix.Room+ix.Used)/marginShare, 1))
+	return uint64(max(ix.SegmentRoom, 1)) // it still accepts new advertisements
 }
 
 // decideSegments implements Decide.

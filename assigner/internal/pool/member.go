@@ -165,21 +165,22 @@ func (n *Member) has(publisher peer.ID) bool {
 func (n *Member) view(now time.Time, grace time.Duration) plan.Indexer {
 	f := n.facts
 	ix := plan.Indexer{
-		ID:        f.ID,
-		Zone:      f.Node.Zone,
-		Reachable: n.acceptsSteps(now),
-		Frozen:    f.Frozen,
-		Standby:   n.Standby,
-		Lost:      n.lost(now, grace),
-		Plain:     f.Plain,
-		Preferred: f.Preferred,
-		Presets:   n.Preset,
-		Spent:     slices.Collect(maps.Keys(n.steps.spent)),
-		Room:      f.Room(),
-		Stored:    f.Node.StoredBytes,
-		Lag:       f.Node.PendingAds,
-		Damaged:   f.Node.Damaged || f.Node.LostShare > 0,
-		Compares:  f.Node.Compares,
+		ID:          f.ID,
+		Zone:        f.Node.Zone,
+		Reachable:   n.acceptsSteps(now),
+		Frozen:      f.Frozen,
+		Standby:     n.Standby,
+		Lost:        n.lost(now, grace),
+		Plain:       f.Plain,
+		Preferred:   f.Preferred,
+		Presets:     n.Preset,
+		Spent:       slices.Collect(maps.Keys(n.steps.spent)),
+		Room:        f.Room(),
+		Stored:      f.Node.StoredBytes,
+		SegmentRoom: f.Node.SegmentRoom,
+		Lag:         f.Node.PendingAds,
+		Damaged:     f.Node.Damaged || f.Node.LostShare > 0,
+		Compares:    f.Node.Compares,
 	}
 	if volume, ok := fullness.Tightest(f.Node); ok {
 		ix.Used = volume.IndexBytes

@@ -38,7 +38,7 @@ func outlineOf(v plan.View) plan.View {
 	for i := range v.Indexers {
 		ix := &v.Indexers[i]
 		ix.Held, ix.Room, ix.Stored, ix.Growth, ix.Lag = nil, 0, 0, 0, 0
-		ix.Used = 0
+		ix.Used, ix.SegmentRoom = 0, 0
 		ix.Spent = slices.Sorted(slices.Values(ix.Spent))
 	}
 	return v

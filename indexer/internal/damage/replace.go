@@ -93,7 +93,7 @@ func CheckMappedContent(ctx context.Context, hc *http.Client, self peer.ID, pool
 		for i := 0; i < len(m.Publishers) && m.ID == self; i++ {
 			p := m.Publishers[i]
 			own.Publishers = append(own.Publishers, admin.CoveredPublisher{
-				Publisher: p.Publisher, Role: p.Role, Ranges: p.Ranges, Mark: p.Mark, Height: p.Height, Top: p.Top,
+				Publisher: p.Publisher, Role: p.Role, Log: p.Log, Ranges: p.Ranges, Mark: p.Mark, Height: p.Height, Top: p.Top,
 				OffChain: p.OffChain, OffChainParts: p.OffChainParts, Spans: p.Spans, Borrowed: p.Borrowed,
 			})
 		}

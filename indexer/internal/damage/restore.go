@@ -12,6 +12,7 @@ import (
 
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/indexer/internal/copies"
+	"github.com/signpost-index/signpost/indexer/internal/replication"
 	"github.com/signpost-index/signpost/internal/base/text"
 	"github.com/signpost-index/signpost/internal/base/wait"
 	"github.com/signpost-index/signpost/internal/replicas/holdings"
@@ -48,6 +49,8 @@ type Restorer struct {
 	LastCoverage func() *admin.Coverage
 	// HasCompared reports whether the advertisements that a member has given up are known; see peersync.Repairer.
 	HasCompared func(member, publisher peer.ID) bool
+	// Member is nil unless the pool has segments. HasCompared is then not needed; see segments.go.
+	Member *replication.Member
 	// WithoutSync calls a function while no sync of the publisher is running.
 	WithoutSync func(publisher peer.ID, fn func() error) error
 }
@@ -101,6 +104,9 @@ func (r *Restorer) attempt(ctx context.Context, current *repair) error {
 	if err := r.noteLoss(current); err != nil {
 		return err
 	}
+	if r.Member != nil {
+		return r.restoreSegments(ctx, current)
+	}
 	bounds, err := r.newestPositions(current)
 	if err != nil || !wait.For(ctx, reportDelay) {
 		return errors.Join(err, ctx.Err())
@@ -129,6 +135,9 @@ func (r *Restorer) noteLoss(current *repair) error {
 	}
 	// Other members may not have finished the advertisements that are only partly stored here.
 	partial, err := damage.WithPartialAds()
+	if r.Member != nil {
+		err = errors.Join(err, r.discardUnfinished())
+	}
 	for _, id := range partial {
 		err = errors.Join(err, r.WithoutSync(id, func() error { return damage.RestartPartialAds(id) }))
 	}

@@ -69,7 +69,7 @@ func askMember(ctx context.Context, hc *http.Client, url string, ends map[peer.I
 	}
 	var questions []branch.Question
 	for _, theirs := range holdings.ReplicasOf(m.coverage, nil) {
-		if end, shared := ends[theirs.Publisher]; shared {
+		if end, shared := ends[theirs.Publisher]; shared && theirs.Log == nil {
 			questions = append(questions,
 				branch.Question{Own: theirs.End, Other: end, Unasked: theirs.Role != admin.RoleOwner, Parts: theirs.OffChainParts})
 		}
@@ -107,7 +107,7 @@ func (r *Restorer) chooseSources(own admin.Coverage, members []member, allAnswer
 				continue
 			}
 			from.urls = append(from.urls, c.url)
-			if c.coverage.Replicas > 1 && !c.coverage.Incomplete && r.HasCompared(c.coverage.ID, needed.Publisher) {
+			if c.coverage.Replicas > 1 && !c.coverage.Incomplete && (r.Member != nil || r.HasCompared(c.coverage.ID, needed.Publisher)) {
 				complete = append(complete, c.Replica)
 			}
 		}

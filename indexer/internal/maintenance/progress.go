@@ -101,7 +101,7 @@ func (o *Operator) skip(ctx context.Context, publisher peer.ID, ad cid.Cid, reas
 		return err
 	}
 	isGap := slices.ContainsFunc(scans, func(scan store.Scan) bool { return scan.Next == ad })
-	if isGap {
+	if isGap && o.cfg.Member == nil {
 		if err := o.cfg.Copier.MergeBeforeSkip(ctx, publisher, ad, acceptLoss); err != nil {
 			return err
 		}

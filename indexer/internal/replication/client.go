@@ -66,15 +66,16 @@ func (m *Member) call(ctx context.Context, url string, request, response any) er
 // survey asks other members for their current reports. wanted has the publishers to ask about, by member. The result omits the members that
 // do not respond.
 func (m *Member) survey(ctx context.Context, wanted map[peer.ID][]peer.ID) *placement.Pool {
-	urls, pool := m.cfg.Members(), new(placement.Pool)
+	pool := new(placement.Pool)
 	var mu sync.Mutex
 	var wg sync.WaitGroup
 	for id, publishers := range wanted {
-		if urls[id] == "" || id == m.cfg.Self {
+		url := m.routeTo(id)
+		if url == "" {
 			continue
 		}
 		wg.Go(func() {
-			member, err := m.askMember(ctx, id, urls[id], publishers)
+			member, err := m.askMember(ctx, id, url, publishers)
 			if err != nil {
 				m.cfg.Log.Debug("cannot get the reports of another member", "member", id, "err", err)
 				return

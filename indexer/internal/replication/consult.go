@@ -153,7 +153,7 @@ func (c *consulter) adopt(
 		}
 		var source store.CopySource = m.cfg.Store.Copies
 		if member.ID != m.cfg.Self {
-			source = remoteSource{m: m, url: m.cfg.Members()[member.ID]}
+			source = remoteSource{m: m, url: m.routeTo(member.ID)}
 		}
 		segments := member.Reports[publisher].Segments
 		for _, id := range slices.SortedFunc(maps.Keys(segments), segment.ID.Compare) {

@@ -129,7 +129,7 @@ func (c *copier) newBatch(source peer.ID) *batch {
 	c.m.mu.Lock()
 	defer c.m.mu.Unlock()
 	if l := c.m.links[source]; l != nil {
-		b.url, b.connection = l.url, l.connection
+		b.url, b.connection = l.route, l.connection
 	}
 	return b
 }

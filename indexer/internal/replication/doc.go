@@ -2,10 +2,12 @@
 // the indexer reads a chain, and carries out the assigner's orders. doc/engineers/segments.md describes the design.
 //
 //	link.go     the connection on which this member follows another; feed.go is its other end
+//	detour.go   reaching a member through a third one
 //	elect.go    which owner reads a chain
 //	copy.go     copying segments; source.go is the other end
 //	drop.go     withdrawing and deleting segments, logs and roles
 //	consult.go  adopting, replacing and killing items according to what the other members have
+//	restore.go  fetching the postings that a damaged store has lost
 //
 // # The stream
 //

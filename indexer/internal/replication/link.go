@@ -41,6 +41,7 @@ type link struct {
 	isKnown bool
 	// connection is nil unless the other member has listed its logs. It ends with the connection.
 	connection context.Context
+	route      string // the base URL of that connection; see detour.go
 	logs       map[peer.ID]*offeredLog
 	unsent     map[peer.ID]bool // the publishers that need a new want
 	hints      map[peer.ID]hint
@@ -128,8 +129,13 @@ func (l *link) renewLater(publisher peer.ID) {
 func (l *link) run(ctx context.Context) {
 	var streak wait.Streak
 	for failures := 1; ; failures++ {
-		err := l.follow(ctx)
-		if l.disconnect() {
+		err := l.follow(ctx, l.url)
+		wasConnected := l.disconnect()
+		if detour := l.detour(failures); !wasConnected && detour != "" && ctx.Err() == nil {
+			err = errors.Join(err, l.follow(ctx, detour))
+			wasConnected = l.disconnect()
+		}
+		if wasConnected {
 			failures = 1
 			streak.End()
 		}
@@ -160,15 +166,15 @@ func (l *link) disconnect() (wasConnected bool) {
 
 var errSilent = errors.New("it does not respond")
 
-// follow connects, and applies the other member's updates until the connection fails.
-func (l *link) follow(ctx context.Context) error {
+// follow connects to a base URL, and applies the other member's updates until the connection fails.
+func (l *link) follow(ctx context.Context, route string) error {
 	ctx, cancel := context.WithCancelCause(ctx)
-	var sender sync.WaitGroup
-	defer sender.Wait()
+	var helpers sync.WaitGroup
+	defer helpers.Wait()
 	defer cancel(nil)
 	silence := time.AfterFunc(callTimeout, func() { cancel(errSilent) })
 	defer silence.Stop()
-	conn, err := l.dial(ctx)
+	conn, err := l.dial(ctx, route)
 	if err != nil {
 		return errors.Join(context.Cause(ctx), err)
 	}
@@ -176,8 +182,12 @@ func (l *link) follow(ctx context.Context) error {
 
 	l.m.mu.Lock()
 	l.logs, l.unsent, l.hints = make(map[peer.ID]*offeredLog), make(map[peer.ID]bool), make(map[peer.ID]hint)
+	l.route = route
 	l.m.mu.Unlock()
-	sender.Go(func() { cancel(l.send(ctx, gob.NewEncoder(conn))) })
+	helpers.Go(func() { cancel(l.send(ctx, gob.NewEncoder(conn))) })
+	if route != l.url {
+		helpers.Go(func() { cancel(l.awaitDirectRoute(ctx)) })
+	}
 	for messages := newDecoder(conn); ; {
 		var message ownerMessage
 		silence.Reset(silenceLimit)
@@ -193,8 +203,8 @@ func (l *link) follow(ctx context.Context) error {
 	}
 }
 
-func (l *link) dial(ctx context.Context) (io.ReadWriteCloser, error) {
-	req, err := l.m.newRequest(ctx, http.MethodGet, l.url+streamPath+"?from="+l.m.cfg.Self.String(), nil)
+func (l *link) dial(ctx context.Context, route string) (io.ReadWriteCloser, error) {
+	req, err := l.m.newRequest(ctx, http.MethodGet, route+streamPath+"?from="+l.m.cfg.Self.String(), nil)
 	if err != nil {
 		return nil, err
 	}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/indexer/internal/apiform"
+	"github.com/signpost-index/signpost/indexer/internal/diskwatch"
 	"github.com/signpost-index/signpost/indexer/internal/liveness"
 	"github.com/signpost-index/signpost/ingest"
 	"github.com/signpost-index/signpost/internal/base/text"
@@ -39,11 +40,11 @@ type Config struct {
 	// MayRead reports whether the policy lets the indexer contact a publisher.
 	MayRead      func(publisher peer.ID) bool
 	IsUnwritable func() bool
-	IsDamaged    func() bool
+	// IsDamaged reports whether the store may have lost postings. IsIncomplete is true if a scan would not notice that.
+	IsDamaged, IsIncomplete func() bool
 	// IsRestored reports whether the indexer may have lost entries of a publisher in a restore, and has not caught up yet.
 	IsRestored func(publisher peer.ID) bool
-	// SegmentBytes returns the size at which a segment is sealed.
-	SegmentBytes func() uint64
+	Space      func() diskwatch.Space
 	// Release ends the roles for publishers, and deletes what the store has of them.
 	Release func(ctx context.Context, publishers []peer.ID) (map[peer.ID]error, error)
 	// CopyItems limits the items in one scan, and thereby the memory of a copy.
@@ -132,7 +133,7 @@ func (m *Member) Run(ctx context.Context) error {
 	wg.Go(func() { (&dropper{m: m}).run(ctx) })
 	wg.Go(func() { (&consulter{m: m}).run(ctx) })
 	for ok := true; ok; ok = wait.Or(ctx, heartbeat, m.linkSoon) {
-		m.cfg.Store.Stream.SetSegmentBytes(m.cfg.SegmentBytes())
+		m.cfg.Store.Stream.SetSegmentBytes(m.segmentBytes())
 		m.updateLinks(ctx, &wg)
 	}
 	wg.Wait()

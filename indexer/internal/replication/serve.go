@@ -21,6 +21,7 @@ func (m *Member) Handler(ctx context.Context) http.Handler {
 	copies := m.cfg.Store.Copies
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET "+streamPath, m.serveStream)
+	mux.HandleFunc(detourPath+"{member}"+Prefix+"{call}", m.serveDetour)
 	mux.HandleFunc("POST "+reportsPath, serveCall(m.reportsOf))
 	mux.HandleFunc("POST "+postingsPath, m.serveScan)
 	mux.HandleFunc("POST "+numbersPath, serveCall(func(ctx context.Context, r pageRequest) (any, error) {

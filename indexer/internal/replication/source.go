@@ -29,6 +29,10 @@ func (m *Member) serveScan(w http.ResponseWriter, r *http.Request) {
 		api.Error(w, http.StatusBadRequest, "invalid request: "+err.Error())
 		return
 	}
+	if m.cfg.IsIncomplete() {
+		api.Error(w, http.StatusServiceUnavailable, "this indexer has lost postings, and is still restoring them")
+		return
+	}
 	select {
 	case m.scans <- struct{}{}:
 		defer func() { <-m.scans }()

@@ -1,6 +1,10 @@
 package restore
 
 import (
+	"time"
+
+	"github.com/libp2p/go-libp2p/core/peer"
+
 	"github.com/signpost-index/signpost/indexer/internal/replication"
 )
 
@@ -12,11 +16,20 @@ func (r *Tracker) CatchUpWithOwners(member *replication.Member) {
 		return
 	}
 	if r.wholePool {
-		r.noteFailures(r.cfg.Liveness.IsFailing)
+		r.noteFailures(r.isUnavailable)
 	}
 	for _, id := range *waiting {
 		if !r.Replicated(id) && member.HasLogOfOwnerSince(id, r.since) {
 			r.replicated.Store(id, true)
 		}
+		if role, _ := r.cfg.Store.Assignment(id); r.awaitsSuccessor(role) && member.HasLogOfOwnerSince(id, time.Now().Add(-successorGrace)) {
+			r.continued.Store(id, true)
+		}
 	}
+}
+
+// isUnavailable reports whether the indexer cannot fetch all of a publisher's chain.
+func (r *Tracker) isUnavailable(id peer.ID) bool {
+	failure, _ := r.cfg.Store.PublisherError(id)
+	return failure != "" || !r.cfg.Policy.Fetches(id) || r.cfg.Liveness.IsFailing(id) || len(r.cfg.Store.PublisherAddrs(id)) == 0
 }

@@ -13,10 +13,14 @@ import (
 func coverageOfLogs(readings []Reading, numUnreported int) Judgement {
 	var responding, absent []segment.Report
 	for i := range readings {
-		if r := &readings[i]; r.Log != nil && r.Silent {
-			absent = append(absent, r.Log.Report)
-		} else if r.Log != nil {
+		r := &readings[i]
+		replaces := func(other Reading) bool { return other.Log != nil && slices.Contains(other.Log.Replaces, r.Indexer) }
+		switch {
+		case r.Log == nil:
+		case !r.Silent:
 			responding = append(responding, r.Log.Report)
+		case !slices.ContainsFunc(readings, replaces):
+			absent = append(absent, r.Log.Report)
 		}
 	}
 	isOwner := func(r *Reading) bool { return r.Role == admin.RoleOwner }

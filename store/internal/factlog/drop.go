@@ -116,3 +116,11 @@ func (t *Tx) continueDrop(number uint32) {
 		t.Head.IsShedding, t.Head.Purged = true, rows.LogName{} // only its subjects are left
 	}
 }
+
+// DiscardUploads frees the postings of all advertisements that are only partly stored.
+func (t *Tx) DiscardUploads() {
+	t.loadUploads()
+	for _, a := range t.Loaded() {
+		t.discardUpload(&a.row)
+	}
+}
