@@ -9,6 +9,7 @@ import (
 	"github.com/signpost-index/signpost/store/internal/factlog"
 	"github.com/signpost-index/signpost/store/internal/postings"
 	"github.com/signpost-index/signpost/store/internal/roles"
+	"github.com/signpost-index/signpost/store/internal/spool"
 	"github.com/signpost-index/signpost/store/internal/transfer"
 )
 
@@ -19,6 +20,7 @@ type (
 	Stream       = transfer.Stream
 	StreamCursor = transfer.Cursor
 	StreamUpdate = transfer.Update
+	FollowerID   = spool.FollowerID
 	Copies       = transfer.Store
 	CopySource   = transfer.Source
 	CopySegment  = transfer.Segment

@@ -66,19 +66,20 @@ func (b *orderBook) addCensus(p peer.ID) {
 		if c.log == nil || c.log.Duty != place.Read || !c.on.Reachable {
 			continue
 		}
-		lost := b.missedMembers(p)
+		lost, excused := b.missedMembers(p)
 		if len(lost) == 0 && !b.pool.NeedsCensus(p, c.log.Report) {
 			continue
 		}
 		census := b.pool.Census(p, c.log.Report)
-		b.order(c.on.ID, p).Census = &roleops.Census{Available: census.Available, Replicated: census.Replicated, Lost: lost}
+		b.order(c.on.ID, p).Census = &roleops.Census{Available: census.Available, Replicated: census.Replicated, Lost: lost, Excused: excused}
 	}
 }
 
-// missedMembers returns the lost indexers that have had items of a publisher that the others do not.
-func (b *orderBook) missedMembers(p peer.ID) (lost []peer.ID) {
+// missedMembers returns the lost indexers that have had items of a publisher that the others do not, or may have had. The second
+// result is the value of roleops.Census.Excused.
+func (b *orderBook) missedMembers(p peer.ID) (lost []peer.ID, excused []uint64) {
 	if b.t.count(p, func(c placement) bool { return c.on.Lost }) == 0 {
-		return nil
+		return nil, nil
 	}
 	var others []segment.Report
 	for _, c := range b.t.placements[p] {
@@ -86,12 +87,21 @@ func (b *orderBook) missedMembers(p peer.ID) (lost []peer.ID) {
 			others = append(others, c.report())
 		}
 	}
+	isFirstOwner := true
 	for _, c := range b.t.placements[p] {
-		if c.on.Lost && !place.Covers(others, c.report()) {
-			lost = append(lost, c.on.ID)
+		if !c.on.Lost || c.log == nil || !c.on.IsGone && place.Covers(others, c.report()) {
+			continue
 		}
+		lost = append(lost, c.on.ID)
+		if c.log.Role == segment.Holder {
+			continue
+		}
+		if isFirstOwner {
+			excused, isFirstOwner = slices.Clone(c.log.Failing), false
+		}
+		excused = slices.DeleteFunc(excused, func(ad uint64) bool { return !slices.Contains(c.log.Failing, ad) })
 	}
-	return lost
+	return lost, excused
 }
 
 // byIndexer returns the value of Decision.Orders.

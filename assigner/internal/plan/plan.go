@@ -112,6 +112,8 @@ type Indexer struct {
 	// Lost is true if the indexer has been down for longer than the grace period. Its content does not count toward
 	// any replica.
 	Lost bool
+	// IsGone is true for the placeholder of a lost indexer that has left the pool, and whose content is still missed.
+	IsGone bool
 	// Draining is true if the operator is retiring the indexer. Its publishers and all its content move to other
 	// indexers.
 	Draining bool

@@ -171,6 +171,7 @@ func (n *Member) view(now time.Time, grace time.Duration) plan.Indexer {
 		Frozen:      f.Frozen,
 		Standby:     n.Standby,
 		Lost:        n.lost(now, grace),
+		IsGone:      n.lostDisk,
 		Plain:       f.Plain,
 		Preferred:   f.Preferred,
 		Presets:     n.Preset,

@@ -69,7 +69,13 @@ func withoutInheritedCheckpoint(role *admin.PublisherRole) *admin.PublisherRole 
 // hasCaughtUp reports whether the other members have applied all advertisements that they know. The departed indexer may have
 // ingested any of those after its last poll.
 func hasCaughtUp(others []Seen, departed *Facts, role *admin.PublisherRole) bool {
-	isStuckThere := func(m Seen) bool { return m.Up && m.Facts != nil && isStuckLike(m.Facts.Role(role.Publisher), role) }
+	isStuckThere := func(m Seen) bool {
+		if !m.Up || m.Facts == nil {
+			return false
+		}
+		own := m.Facts.Role(role.Publisher)
+		return own != nil && own.Log != nil && slices.Contains(own.Log.Replaces, departed.ID) || isStuckLike(own, role)
+	}
 	if slices.ContainsFunc(others, isStuckThere) {
 		return true
 	}

@@ -126,7 +126,7 @@ func (s *Source) checkpoint(publisher peer.ID) store.Position {
 // completeUpTo returns the highest chain position at which a publisher's advertisements may be reported as complete.
 func (s *Source) completeUpTo(publisher peer.ID) store.Position {
 	a, _ := s.cfg.Store.Assignment(publisher)
-	if s.cfg.PoolMap.Replicas() > 1 && replica.JustTakenOver(a) {
+	if s.cfg.PoolMap.Replicas() > 1 && replica.JustTakenOver(a) || s.cfg.Replica.AwaitsItems(publisher) {
 		return 0
 	}
 	mark := s.cfg.Store.DurableProgressSummary(publisher).Mark.Pos

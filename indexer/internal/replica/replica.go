@@ -117,9 +117,9 @@ func (r *Reporter) Recent(ad store.AdState) *adstatus.Recent {
 	}
 	recent := &adstatus.Recent{
 		Indexer: r.cfg.Self, Zone: r.cfg.Zone, Replicas: r.cfg.Replicas(), AgeSeconds: age.Seconds(), Publisher: ad.Publisher,
-		Change: ad.Change,
+		IsElsewhere: ad.IsElsewhere, Change: ad.Change,
 	}
-	if r.mayBeWrittenOff() || ad.IsElsewhere || r.awaitsItems(ad.Publisher) {
+	if r.mayBeWrittenOff() {
 		recent.Replicas++ // the pool then needs its usual number besides this one
 	}
 	// After a fork, an indexer with a greater height may still be on the abandoned branch.
@@ -129,8 +129,8 @@ func (r *Reporter) Recent(ad store.AdState) *adstatus.Recent {
 	return recent
 }
 
-// awaitsItems reports whether the indexer knows of items that it does not have, and that frontends may not know of.
-func (r *Reporter) awaitsItems(publisher peer.ID) bool {
+// AwaitsItems reports whether the indexer knows of items that it does not have, and that frontends may not know of.
+func (r *Reporter) AwaitsItems(publisher peer.ID) bool {
 	return r.cfg.Member != nil && r.cfg.Member.AwaitsItems(publisher, time.Now().Add(-holdings.ReportedAfter))
 }
 
@@ -199,7 +199,7 @@ func (r *Reporter) WithReplica(info find.ProviderInfo) find.ProviderInfo {
 	}
 	info.Replica = &find.ReplicaProgress{
 		Indexer: r.cfg.Self, Zone: r.cfg.Zone, Replicas: r.cfg.Replicas(),
-		Partial:  r.cfg.Replicas() > 1 && JustTakenOver(st.Assignment) || r.mayBeWrittenOff() || r.awaitsItems(st.Publisher),
+		Partial:  r.cfg.Replicas() > 1 && JustTakenOver(st.Assignment) || r.mayBeWrittenOff() || r.AwaitsItems(st.Publisher),
 		OffChain: st.OffChain,
 	}
 	if !st.Ad.Defined() || store.IsPlaceholder(st.Ad) {

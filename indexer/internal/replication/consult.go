@@ -2,6 +2,8 @@ package replication
 
 import (
 	"context"
+	"crypto/sha256"
+	"encoding/binary"
 	"errors"
 	"maps"
 	"reflect"
@@ -12,6 +14,7 @@ import (
 
 	"github.com/signpost-index/signpost/internal/base/wait"
 	"github.com/signpost-index/signpost/internal/cluster/roleops"
+	"github.com/signpost-index/signpost/internal/content/facts"
 	"github.com/signpost-index/signpost/internal/content/segment"
 	"github.com/signpost-index/signpost/internal/replicas/placement"
 	"github.com/signpost-index/signpost/store"
@@ -235,9 +238,35 @@ func (m *Member) isCatchingUp(publisher peer.ID) bool {
 // noteReplacement reports the lost members of a census as replaced, once the log has everything up to a head that was fetched after that.
 func (c *consulter) noteReplacement(cs *census) {
 	m, publisher := c.m, cs.order.Publisher
-	if !cs.replaced.IsZero() && !m.ingester.Activity(publisher).Synced.Before(cs.replaced) && m.cfg.Store.Reader.Work(publisher).IsDone() {
+	if cs.replaced.IsZero() || m.ingester.Activity(publisher).Synced.Before(cs.replaced) {
+		return
+	}
+	failing, isAll := m.failingAds(publisher)
+	if isAll && !slices.ContainsFunc(failing, func(ad uint64) bool { return !slices.Contains(cs.order.Census.Excused, ad) }) {
 		m.setReplaces(publisher, cs.lost)
 	}
+}
+
+// maxFailing limits admin.Log.Failing.
+const maxFailing = 32
+
+// failingAds returns the value of admin.Log.Failing, and reports whether the log has no other work.
+func (m *Member) failingAds(publisher peer.ID) (fingerprints []uint64, isAll bool) {
+	reader := m.cfg.Store.Reader
+	work := reader.Work(publisher)
+	if work.Unread+work.Unstored > maxFailing {
+		return nil, false
+	}
+	unread, unreadErr := reader.Unread(publisher, maxFailing)
+	unstored, unstoredErr := reader.Backlog(publisher, facts.Position{}, maxFailing)
+	for _, ad := range slices.Concat(unread, unstored) {
+		if ad.Trouble.Attempts > 0 {
+			sum := sha256.Sum256(ad.CID.Bytes())
+			fingerprints = append(fingerprints, binary.BigEndian.Uint64(sum[:]))
+		}
+	}
+	isAll = len(fingerprints) == len(unread)+len(unstored) && !work.NeedsHead && !work.IsLocal
+	return fingerprints, isAll && unreadErr == nil && unstoredErr == nil
 }
 
 func (m *Member) setReplaces(publisher peer.ID, lost []peer.ID) {

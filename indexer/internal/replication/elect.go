@@ -54,6 +54,7 @@ func (m *Member) observe(publisher peer.ID, role store.Role) offer {
 	activity, isWritable := m.ingester.Activity(publisher), !m.cfg.IsUnwritable()
 	return offer{
 		Publisher: publisher, Addrs: m.cfg.Store.PublisherAddrs(publisher), IsRestored: m.cfg.IsRestored(publisher),
+		IsSilent: m.cfg.Liveness.Silence(publisher) > 0,
 		Standing: placement.Standing{
 			IsReady:       !head.IsLeaving && isWritable && !m.hasResigned.Load() && m.cfg.MayRead(publisher),
 			HasRoom:       m.cfg.Store.Takes(publisher),
@@ -120,7 +121,10 @@ func (m *Member) decide(c *chain, standing *placement.Standing) (isFollowed bool
 		c.awaitsAdoption = false // the log has survived
 	}
 	if isCurrent && !c.awaitsAdoption {
-		c.hasCaughtUp, c.notBefore = true, time.Time{}
+		if c.isJoining {
+			m.renew(publisher)
+		}
+		c.hasCaughtUp, c.isJoining, c.notBefore = true, false, time.Time{}
 	}
 	standing.IsReady = standing.IsReady && c.hasCaughtUp
 	standing.Duty = c.offer.Standing.Duty

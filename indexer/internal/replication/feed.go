@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/gob"
 	"errors"
+	"hash/maphash"
 	"net"
 	"sync"
 	"time"
@@ -14,11 +15,13 @@ import (
 	"github.com/signpost-index/signpost/internal/base/wait"
 	"github.com/signpost-index/signpost/internal/network/httpath"
 	"github.com/signpost-index/signpost/internal/replicas/placement"
+	"github.com/signpost-index/signpost/store"
 )
 
 // feed is the connection on which another member follows this one. Member.mu guards its maps.
 type feed struct {
 	m        *Member
+	follower store.FollowerID // it outlasts the restarts of that member, so that a backlog does not wait for a former process
 	sendSoon chan struct{}
 
 	offers map[peer.ID]bool // the publishers whose offer is to be sent
@@ -28,10 +31,12 @@ type feed struct {
 	isDue, doubtful map[peer.ID]bool
 }
 
+var followerSeed = maphash.MakeSeed()
+
 // serveFeed sends offers and updates on an upgraded connection, until that fails or ctx ends.
 func (m *Member) serveFeed(ctx context.Context, follower peer.ID, conn net.Conn, reader *bufio.Reader) error {
 	f := &feed{
-		m: m, sendSoon: make(chan struct{}, 1),
+		m: m, follower: store.FollowerID(maphash.String(followerSeed, string(follower)) | 1), sendSoon: make(chan struct{}, 1),
 		offers: make(map[peer.ID]bool), wants: make(map[peer.ID]want), isDue: make(map[peer.ID]bool), doubtful: make(map[peer.ID]bool),
 	}
 	m.mu.Lock()
@@ -113,6 +118,7 @@ func (f *feed) noteWants(wants []want) error {
 	defer f.m.mu.Unlock()
 	for _, w := range wants {
 		if c := f.m.chains[w.Publisher]; c != nil && !c.offer.IsEnded {
+			w.Cursor.Follower = f.follower
 			f.wants[w.Publisher] = w
 			f.schedule(w.Publisher)
 		}

@@ -15,6 +15,8 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/internal/base/wait"
+	"github.com/signpost-index/signpost/internal/cluster/roleops"
+	"github.com/signpost-index/signpost/internal/content/segment"
 	"github.com/signpost-index/signpost/internal/replicas/placement"
 	"github.com/signpost-index/signpost/store"
 )
@@ -89,10 +91,15 @@ func (m *Member) updateLinks(ctx context.Context, wg *sync.WaitGroup) {
 func (m *Member) renewWants(publishers ...peer.ID) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	for _, publisher := range publishers {
+		m.renew(publisher)
+	}
+}
+
+// renew is like renewWants. The caller must hold mu.
+func (m *Member) renew(publisher peer.ID) {
 	for _, l := range m.links {
-		for _, publisher := range publishers {
-			l.renew(publisher)
-		}
+		l.renew(publisher)
 	}
 }
 
@@ -281,7 +288,7 @@ func (l *link) newWant(publisher peer.ID) (w want, ok bool) {
 	if role == 0 || !m.logs.Exists(publisher) {
 		return w, false
 	}
-	cursor := m.cfg.Store.Stream.Cursor(publisher, role == store.RoleOwner && m.cfg.Store.Takes(publisher))
+	cursor := m.cursor(publisher, role)
 
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -298,6 +305,40 @@ func (l *link) newWant(publisher peer.ID) (w want, ok bool) {
 	c := m.chains[publisher]
 	takesProgress := c == nil || c.offer.Standing.Duty != placement.Read
 	return want{Publisher: publisher, Number: log.number, Cursor: cursor, IsUrgent: !log.isCurrent, TakesProgress: takesProgress}, true
+}
+
+// cursor returns what this member has of a log, and which items it wants from the stream. It declines the segments that were written while
+// it took no items, unless the assigner has ordered them. Those normally have their replicas elsewhere.
+func (m *Member) cursor(publisher peer.ID, role store.Role) store.StreamCursor {
+	hasRoom := role == store.RoleOwner && m.cfg.Store.Takes(publisher)
+	segments := m.logs.Segments(publisher)
+	var declined []segment.ID
+	m.mu.Lock()
+	c := m.chains[publisher]
+	wantsItems := hasRoom && c != nil && !c.isJoining
+	if c != nil && wantsItems != c.wantsItems {
+		c.wantsItems, c.declined = wantsItems, nil
+		for _, s := range segments {
+			if s.Have == 0 && s.Live.Last > 0 {
+				c.declined = append(c.declined, s.ID)
+			}
+		}
+	}
+	if wantsItems {
+		c.declined = slices.DeleteFunc(c.declined, func(id segment.ID) bool {
+			return slices.ContainsFunc(m.orders[publisher].Copies, func(order roleops.Copy) bool { return order.Segment == id })
+		})
+		declined = slices.Clone(c.declined)
+	}
+	m.mu.Unlock()
+
+	cursor := m.cfg.Store.Stream.Cursor(publisher, wantsItems)
+	for _, id := range declined {
+		if cursor.WantsItems {
+			cursor.Declined[id] = true
+		}
+	}
+	return cursor
 }
 
 // isCatchingUpWithReader reports whether a reader has more entries of a publisher for this member. The caller must hold mu.
@@ -341,6 +382,10 @@ func (l *link) noteOffer(o offer) error {
 			m.takeAddrs(o.Publisher, o.Addrs)
 		}
 	}
+	if open := m.logs.OpenSegment(o.Publisher); open != (segment.ID{}) && !o.Standing.HasRoom && l.hadRoom(o.Publisher) {
+		// The segment then stays complete at that owner. A store that cannot write starts a new one when it has recovered.
+		_ = m.logs.Seal(o.Publisher, open)
+	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	switch log := l.logs[o.Publisher]; {
@@ -361,6 +406,13 @@ func (l *link) noteOffer(o offer) error {
 		m.reconsider(o.Publisher)
 	}
 	return nil
+}
+
+// hadRoom reports whether the other member had room for a publisher according to its last offer.
+func (l *link) hadRoom(publisher peer.ID) bool {
+	l.m.mu.Lock()
+	defer l.m.mu.Unlock()
+	return l.logs[publisher] != nil && l.logs[publisher].offer.Standing.HasRoom
 }
 
 // apply applies an update, and asks for the next one.
@@ -390,6 +442,9 @@ func (l *link) apply(ctx context.Context, u *update) {
 	if err != nil {
 		l.renewLater(publisher)
 		return
+	}
+	if c := m.chains[publisher]; c != nil && c.wantsItems && !cursor.WantsItems {
+		l.renewLater(publisher) // the store has refused items for a moment
 	}
 	if isCurrent := !advances || u.Content.Progress != nil; isCurrent != log.isCurrent && !u.IsReminder {
 		log.isCurrent = isCurrent
@@ -425,15 +480,22 @@ func (m *Member) applyUpdate(ctx context.Context, publisher peer.ID, cursor stor
 	return nil
 }
 
-// HasLogOfOwnerSince reports whether this member has all entries of another that has owned a publisher's log since the given time, and
-// has lost none of it.
-func (m *Member) HasLogOfOwnerSince(publisher peer.ID, since time.Time) bool {
+// Owner describes another owner of a publisher, all of whose entries this member has.
+type Owner struct {
+	Since      time.Time // when it became an owner
+	IsRestored bool      // see Config.IsRestored
+	IsStuck    bool      // see placement.Standing
+}
+
+// FollowedOwners returns the other owners of a publisher with which this member has caught up.
+func (m *Member) FollowedOwners(publisher peer.ID) (owners []Owner) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for _, l := range m.links {
-		if log := l.logs[publisher]; log != nil && log.isCurrent && !log.offer.IsRestored && log.offered.Add(-log.offer.OwnedFor).Before(since) {
-			return true
+		if log := l.logs[publisher]; log != nil && log.isCurrent {
+			o := log.offer
+			owners = append(owners, Owner{Since: log.offered.Add(-o.OwnedFor), IsRestored: o.IsRestored, IsStuck: o.Standing.IsStuck})
 		}
 	}
-	return false
+	return owners
 }

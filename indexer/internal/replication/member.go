@@ -91,9 +91,14 @@ type chain struct {
 	awaitsAdoption bool
 	// hasCaughtUp is true once an owner has had all entries of the other owners. It stays true if it falls behind later.
 	hasCaughtUp bool
-	isFollowed  bool      // see store.Stream.SetFollowed
-	updated     time.Time // when the last update arrived
-	replaces    []peer.ID // see admin.PublisherRole.Replaces
+	// isJoining is true while a new owner catches up with a log that other members have had for some time. It takes no items until then.
+	isJoining bool
+	// wantsItems is that of the last cursor. declined lists the segments of which it had none when that became true.
+	wantsItems bool
+	declined   []segment.ID
+	isFollowed bool      // see store.Stream.SetFollowed
+	updated    time.Time // when the last update arrived
+	replaces   []peer.ID // see admin.PublisherRole.Replaces
 }
 
 // New returns a Member that does nothing until Run is called.
@@ -230,6 +235,7 @@ func (m *Member) Own(publishers []peer.ID) []error {
 			c.notBefore = time.Now().Add(newOwnerPause)
 		}
 		m.mu.Lock()
+		c.isJoining = c.awaitsAdoption || m.hasEstablishedOwner(publisher)
 		m.chains[publisher], m.unadopted[publisher] = c, true
 		m.mu.Unlock()
 		if before[i] == 0 {
@@ -239,6 +245,19 @@ func (m *Member) Own(publishers []peer.ID) []error {
 	}
 	wait.Wake(m.consultSoon)
 	return errs
+}
+
+// assignedWithin is the time within which the owners of a new publisher get their roles.
+const assignedWithin = 5 * time.Second
+
+// hasEstablishedOwner reports whether another member has owned a publisher for some time. The caller must hold mu.
+func (m *Member) hasEstablishedOwner(publisher peer.ID) bool {
+	for _, l := range m.links {
+		if log := l.logs[publisher]; log != nil && time.Since(log.offered)+log.offer.OwnedFor > assignedWithin {
+			return true
+		}
+	}
+	return false
 }
 
 // role returns the indexer's role for a publisher, or 0.
@@ -266,6 +285,9 @@ func (m *Member) learnFromOwners(publisher peer.ID) {
 	for _, l := range m.links {
 		if log := l.logs[publisher]; log != nil && (len(best.Addrs) == 0 || log.offer.Standing.Duty == placement.Read) {
 			best = log.offer
+			if best.Silence > 0 {
+				best.Silence += time.Since(log.offered)
+			}
 		}
 	}
 	m.mu.Unlock()
@@ -291,6 +313,11 @@ func (m *Member) SetOrders(orders []roleops.Order) {
 	}
 	m.mu.Lock()
 	m.orders, m.ordersUntil = byPublisher, time.Now().Add(roleops.OrdersValidFor)
+	for publisher, order := range byPublisher {
+		if c := m.chains[publisher]; c != nil && len(c.declined) > 0 && len(order.Copies) > 0 {
+			m.renew(publisher) // the stream may still have the items
+		}
+	}
 	m.mu.Unlock()
 	wait.Wake(m.copySoon)
 	wait.Wake(m.dropSoon)
@@ -321,6 +348,9 @@ func (m *Member) Describe(role *admin.PublisherRole) error {
 		log.Duty, log.Replaces = c.offer.Standing.Duty, c.replaces
 	}
 	m.mu.Unlock()
+	if !work.IsDone() {
+		log.Failing, _ = m.failingAds(publisher)
+	}
 
 	*role = admin.PublisherRole{
 		Publisher: publisher, Role: role.Role, Since: role.Since, Log: log, Addr: role.Addr, Continued: role.Continued,

@@ -88,6 +88,7 @@ type offer struct {
 	OwnedFor   time.Duration // how long the sender has owned the log
 	IsRestored bool          // see Config.IsRestored
 	Addrs      []string
+	IsSilent   bool          // Silence is not 0; a change of that alone causes no new offer
 	Silence    time.Duration // how long the publisher has been unresponsive
 }
 

@@ -19,11 +19,16 @@ func (r *Tracker) CatchUpWithOwners(member *replication.Member) {
 		r.noteFailures(r.isUnavailable)
 	}
 	for _, id := range *waiting {
-		if !r.Replicated(id) && member.HasLogOfOwnerSince(id, r.since) {
-			r.replicated.Store(id, true)
-		}
-		if role, _ := r.cfg.Store.Assignment(id); r.awaitsSuccessor(role) && member.HasLogOfOwnerSince(id, time.Now().Add(-successorGrace)) {
-			r.continued.Store(id, true)
+		role, _ := r.cfg.Store.Assignment(id)
+		reading := r.cfg.Store.Reader.Reading(id)
+		for _, owner := range member.FollowedOwners(id) {
+			if !owner.IsRestored && owner.Since.Before(r.since) {
+				r.replicated.Store(id, true)
+			}
+			isDone := owner.IsStuck || reading.Checkpoint == reading.Newest && !reading.NeedsHead
+			if r.awaitsSuccessor(role) && time.Since(owner.Since) >= successorGrace && isDone {
+				r.continued.Store(id, true)
+			}
 		}
 	}
 }

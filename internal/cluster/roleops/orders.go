@@ -55,4 +55,6 @@ type Census struct {
 	// Lost lists the members that have been given up, although they may have had items that no other has. The reader lists them in
 	// admin.PublisherRole.Replaces once it has stored everything up to a head that it has fetched since.
 	Lost []peer.ID `json:",omitempty"`
+	// Excused has the values that are in admin.Log.Failing of all lost owners. The reader need not wait for those advertisements.
+	Excused []uint64 `json:",omitempty"`
 }

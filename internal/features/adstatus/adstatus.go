@@ -84,6 +84,8 @@ type Recent struct {
 	// Publisher and Height locate the advertisement. Height is 0 if it is unknown.
 	Publisher peer.ID `json:",omitempty"`
 	Height    uint64  `json:",omitzero"`
+	// IsElsewhere is true if the indexer has the advertisement's entries in its log, but other members have its content.
+	IsElsewhere bool `json:",omitzero"`
 	// Change is the log entry that other members must apply, if the pool has segments and the advertisement can affect their content.
 	Change segment.Name `json:",omitzero"`
 }

@@ -70,7 +70,9 @@ func confirmed(answers []Ad, awaited bool, has func(Ad) bool) bool {
 			// cases, no other indexer has to confirm the status.
 			return true
 		default:
-			domains[holdings.DomainOf(a.Recent.Indexer, a.Recent.Zone)] = true
+			if !a.Recent.IsElsewhere {
+				domains[holdings.DomainOf(a.Recent.Indexer, a.Recent.Zone)] = true
+			}
 			replicas = max(replicas, a.Recent.Replicas)
 			seconds = max(seconds, a.Recent.AgeSeconds)
 		}
@@ -78,5 +80,5 @@ func confirmed(answers []Ad, awaited bool, has func(Ad) bool) bool {
 	age := time.Duration(min(seconds, holdings.RelayedAfter.Seconds()) * float64(time.Second))
 	// Once enough replicas have the advertisement, a pending status alone causes no delay, because it may be that of a backfill.
 	lagging = awaited || lagging && len(domains) < replicas
-	return len(domains) > 0 && holdings.Confirmed(replicas, len(domains), age, lagging)
+	return (len(domains) > 0 || age >= holdings.ReportedAfter) && holdings.Confirmed(replicas, len(domains), age, lagging)
 }
