@@ -177,13 +177,14 @@ func (ix *Indexer) noticeRestore() error {
 
 func (ix *Indexer) openRestored() *restore.Tracker {
 	return restore.Open(restore.Config{
-		DataDir:  ix.cfg.DataDir,
-		Store:    ix.store,
-		Policy:   ix.policy,
-		Liveness: ix.liveness,
-		Ingester: ix.ingester,
-		OwnOnly:  ix.disk.IsOwnOnly,
-		Log:      ix.log,
+		DataDir:     ix.cfg.DataDir,
+		Store:       ix.store,
+		Policy:      ix.policy,
+		Liveness:    ix.liveness,
+		Ingester:    ix.ingester,
+		OwnOnly:     ix.disk.IsOwnOnly,
+		HasSegments: ix.member != nil,
+		Log:         ix.log,
 	})
 }
 

@@ -383,7 +383,7 @@ func (ix *Indexer) Run(ctx context.Context) error {
 	}
 	if ix.member != nil {
 		g.Go(func() error {
-			return runPeriodically(ctx, restore.CatchUpInterval, func() { ix.restored.CatchUpWithOwners(ix.member) })
+			return runPeriodically(ctx, restore.CatchUpInterval, func() { ix.restored.CatchUpWithOwners(ctx, ix.member) })
 		})
 	} else if ix.cfg.AssignedOnly {
 		g.Go(func() error {

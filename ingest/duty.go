@@ -12,6 +12,7 @@ import (
 	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
 
+	"github.com/signpost-index/signpost/internal/base/wait"
 	"github.com/signpost-index/signpost/internal/replicas/placement"
 	"github.com/signpost-index/signpost/store"
 )
@@ -22,6 +23,8 @@ const (
 	forwardAfter = time.Second
 	// helpAfter is how long an announce waits for a reader that is stuck.
 	helpAfter = 2 * time.Second
+	// A reader is stuck once it has waited slowHead for the publisher's head. The network may drop only its own packets.
+	slowHead = 2 * time.Second
 )
 
 // Peers connects an Ingester to the other members of its pool. Its methods must not block, or call the Ingester.
@@ -175,6 +178,19 @@ func (w *worker) hasRead(ad cid.Cid) bool {
 func (w *worker) setStuck(isStuck bool) {
 	if peers := w.i.cfg.Peers; peers != nil && w.i.status.Of(w.publisher).stuck.Swap(isStuck) != isStuck {
 		peers.ActivityChanged(w.publisher)
+	}
+}
+
+// watchHead makes the other owners help if the session gets no response for slowHead. The caller must pass the outcome to the result.
+func (s *session) watchHead() (fetched func(error)) {
+	if s.i.cfg.Peers == nil || s.follows || s.hasServed() {
+		return func(error) {}
+	}
+	join := wait.Later(slowHead, func() { s.w.setStuck(true) })
+	return func(err error) {
+		if join() && err == nil {
+			s.w.setStuck(false)
+		}
 	}
 }
 

@@ -248,7 +248,9 @@ func (s *session) syncToHead(ctx context.Context, t *syncRequest) error {
 	}
 	stored := s.storedAddrs()
 	hctx, span := s.i.span(ctx, "fetch head", "publisher", s.publisher)
+	fetched := s.watchHead()
 	r := s.fetchHead(hctx, stored, s.dialable(t.addrs))
+	fetched(r.err)
 	endSpan(span, r.err)
 	if r.pub == nil {
 		return r.err

@@ -84,8 +84,8 @@ type Log struct {
 	Duty placement.Duty `json:",omitzero"`
 	// Replaces lists lost members whose content the log has again, even if under other names; see roleops.Census.
 	Replaces []peer.ID `json:",omitempty"`
-	// Failing has fingerprints of a few advertisements that the indexer has failed to fetch. Only the reader of the chain interprets them.
-	Failing []uint64 `json:",omitempty"`
+	// Remains is what a reader needs to know if this member is lost.
+	Remains roleops.Remains `json:",omitzero"`
 }
 
 // PublisherRole describes an indexer's role for one publisher, and the part of the publisher's chain that the indexer

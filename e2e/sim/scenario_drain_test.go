@@ -38,6 +38,11 @@ func (w *world) hasOneReplica(p *publisher) error {
 				return fmt.Errorf("%s has not caught up with %s: %+v", ix, p.name, got)
 			}
 		}
+		for n, a := range p.chain {
+			if got.Log != nil && ix.has(a.record) { // a report of segments does not say which advertisements they have
+				covering[n] = append(covering[n], ix)
+			}
+		}
 		for _, r := range got.Ranges {
 			if r.To == "" && got.Role != admin.RoleOwner {
 				return fmt.Errorf("%s has an open range of %s, but is not its owner", ix, p.name)

@@ -16,6 +16,7 @@ import (
 	"github.com/signpost-index/signpost/assigner"
 	"github.com/signpost-index/signpost/indexer"
 	"github.com/signpost-index/signpost/ingest/schema"
+	"github.com/signpost-index/signpost/internal/cluster/protocol"
 )
 
 // hasRange checks that an indexer has exactly the advertisements p.chain[from:to], and no other content of the publisher. If that range
@@ -34,15 +35,20 @@ func (m *machine) hasRange(p *publisher, from, to int) error {
 	if !isOwner {
 		upTo = p.chain[to-1].cid.String()
 	}
-	if len(got.Ranges) != 1 || got.Ranges[0].From != after || got.Ranges[0].To != upTo || (got.Role == admin.RoleOwner) != isOwner {
+	hasOtherRanges := got.Log == nil && !slices.Equal(got.Ranges, []admin.Range{{From: after, To: upTo}})
+	if hasOtherRanges || (got.Role == admin.RoleOwner) != isOwner {
 		return fmt.Errorf("%s reports %+v, want the range from %q to %q", m, got, after, upTo)
 	}
 	if isOwner && (coverage.Frozen || got.Mark != p.head().String() || len(got.Gaps) > 0 || got.More) {
 		return fmt.Errorf("%s has not caught up: %+v", m, got)
 	}
 	for n, a := range p.chain {
-		if (n < from || n >= to) && a == a.record.added && m.has(a.record) {
-			return fmt.Errorf("%s has %s, which is outside its range", m, a.record.name)
+		if a != a.record.added {
+			continue
+		}
+		isWithin := from <= n && n < to
+		if has := m.has(a.record); has && !isWithin || !has && isWithin && a.record.removal == nil {
+			return fmt.Errorf("%s has %s: %v; want that only within its range", m, a.record.name, has)
 		}
 	}
 	return nil
@@ -71,8 +77,8 @@ func TestFreezeHandsOffAPublisher(t *testing.T) {
 		w.must(frozen.admin().Freeze(w.ctx))
 		w.must(isFrozen())
 		w.within(15*time.Second, "the handoff", func() error {
-			got, _ := other.assignment(p)
-			return expect(got.Continued == frozen.id, "got %+v, want it continued from %s", got, frozen)
+			got, isAssigned := other.assignment(p)
+			return expect(isAssigned && (protocol.Segments || got.Continued == frozen.id), "got %+v, want it continued from %s", got, frozen)
 		})
 		w.must(w.frontendsFind(w.records...))
 		publishAndWithdraw := func(old int) {
@@ -230,9 +236,12 @@ func TestFreezeHandsOffManyPublishers(t *testing.T) {
 		w.must(from.admin().Freeze(w.ctx))
 		w.within(5*time.Second, "the handoff", func() error {
 			continues := func(r admin.PublisherRole) bool {
-				return r.Role == admin.RoleOwner && r.Continued == from.id && r.Height == 1
+				return r.Role == admin.RoleOwner && (r.Log != nil || r.Continued == from.id) && r.Height == 1
 			}
-			return errors.Join(hasAll(to, continues), hasAll(from, func(r admin.PublisherRole) bool { return r.Role == admin.RoleHolder }))
+			return hasAll(to, continues)
+		})
+		w.within(15*time.Second, "the frozen indexer keeps only its content", func() error {
+			return hasAll(from, func(r admin.PublisherRole) bool { return r.Role == admin.RoleHolder })
 		})
 		w.must(w.machine("f1").findsInBatches(w.records...))
 		for _, r := range w.records {

@@ -36,7 +36,7 @@ func (m *machine) importRecords(checkpoint cid.Cid, records ...*record) {
 	w.must(err)
 	disk, err := simdisk.Mount(dir, m.image)
 	w.must(err)
-	st, err := store.Open(store.Config{Dir: filepath.Join(dir, "store"), FS: disk, Secret: indexSecret, MemoryBytes: 16 << 20})
+	st, err := store.OpenUnconverted(store.Config{Dir: filepath.Join(dir, "store"), FS: disk, Secret: indexSecret, MemoryBytes: 16 << 20})
 	w.must(err)
 	defer func() {
 		w.must(st.Close())

@@ -43,8 +43,10 @@ func (w *world) haveOneReplica(names ...string) error {
 			if role.Role == admin.RoleOwner {
 				owners[role.Publisher]++
 			}
-			if slices.ContainsFunc(role.Ranges, func(r admin.Range) bool { return r.From == "" }) {
-				starts[role.Publisher]++
+		}
+		for _, p := range w.publishers {
+			if w.machine(name).has(p.chain[0].record) {
+				starts[p.id]++
 			}
 		}
 	}

@@ -66,20 +66,19 @@ func (b *orderBook) addCensus(p peer.ID) {
 		if c.log == nil || c.log.Duty != place.Read || !c.on.Reachable {
 			continue
 		}
-		lost, excused := b.missedMembers(p)
+		lost := b.missedMembers(p, c.log.Report)
 		if len(lost) == 0 && !b.pool.NeedsCensus(p, c.log.Report) {
 			continue
 		}
 		census := b.pool.Census(p, c.log.Report)
-		b.order(c.on.ID, p).Census = &roleops.Census{Available: census.Available, Replicated: census.Replicated, Lost: lost, Excused: excused}
+		b.order(c.on.ID, p).Census = &roleops.Census{Available: census.Available, Replicated: census.Replicated, Lost: lost}
 	}
 }
 
-// missedMembers returns the lost indexers that have had items of a publisher that the others do not, or may have had. The second
-// result is the value of roleops.Census.Excused.
-func (b *orderBook) missedMembers(p peer.ID) (lost []peer.ID, excused []uint64) {
+// missedMembers returns the lost indexers that have had items of a publisher that the others do not, or may have had.
+func (b *orderBook) missedMembers(p peer.ID, reader segment.Report) (lost []roleops.LostMember) {
 	if b.t.count(p, func(c placement) bool { return c.on.Lost }) == 0 {
-		return nil, nil
+		return nil
 	}
 	var others []segment.Report
 	for _, c := range b.t.placements[p] {
@@ -87,21 +86,13 @@ func (b *orderBook) missedMembers(p peer.ID) (lost []peer.ID, excused []uint64) 
 			others = append(others, c.report())
 		}
 	}
-	isFirstOwner := true
 	for _, c := range b.t.placements[p] {
-		if !c.on.Lost || c.log == nil || !c.on.IsGone && place.Covers(others, c.report()) {
-			continue
+		if c.on.Lost && c.log != nil && (c.on.IsGone || !place.Covers(others, c.log.Report)) {
+			hasUnknownItems := !place.Covers(append(slices.Clip(others), place.Logged(reader)), c.log.Report)
+			lost = append(lost, roleops.LostMember{ID: c.on.ID, Remains: c.log.Remains, HasUnknownItems: hasUnknownItems})
 		}
-		lost = append(lost, c.on.ID)
-		if c.log.Role == segment.Holder {
-			continue
-		}
-		if isFirstOwner {
-			excused, isFirstOwner = slices.Clone(c.log.Failing), false
-		}
-		excused = slices.DeleteFunc(excused, func(ad uint64) bool { return !slices.Contains(c.log.Failing, ad) })
 	}
-	return lost, excused
+	return lost
 }
 
 // byIndexer returns the value of Decision.Orders.

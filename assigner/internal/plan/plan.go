@@ -84,6 +84,8 @@ type View struct {
 	Own map[peer.ID]bool
 	// Segments is true if the pool replicates segments instead of ranges; see segments.go.
 	Segments bool
+	// StaysPut is true if an operator has turned rebalancing off. Only a pool that has segments uses it.
+	StaysPut bool
 }
 
 // Indexer is what the assigner knows about one indexer. An indexer stores its roles on disk, so an outage does not

@@ -72,7 +72,7 @@ func (t *tally) count(p peer.ID, match func(placement) bool) (n int) {
 
 // pool returns the input of package placement.
 func (t *tally) pool() *place.Pool {
-	pool := &place.Pool{Policy: t}
+	pool := &place.Pool{Policy: t, StaysPut: t.v.StaysPut}
 	for _, e := range t.indexers {
 		if e.Lost {
 			continue

@@ -49,6 +49,7 @@ func (p *Planner) viewOf(now time.Time, wanted []peer.ID, narrow func(*Facts) *F
 	requests := p.cfg.Requests.Current()
 	v := plan.View{Replication: p.registry.replicas(), Wanted: wanted, Unread: p.cfg.Absent(now), MaxStrangers: maxUnproven}
 	v.Busy, v.Segments = slices.Clone(p.extending), protocol.Segments
+	v.StaysPut = !p.Rebalances()
 	// regularMayRecover becomes true if a regular indexer is slow to respond, but may soon accept publishers. Standby
 	// indexers then get no new publishers.
 	regularMayRecover := false

@@ -179,7 +179,7 @@ func (o *Operator) MarkWhole(_ context.Context, force bool) error {
 			return err
 		}
 	}
-	replicated := o.cfg.Recent != nil && o.cfg.PoolMap.Replicas() > 1
+	replicated := (o.cfg.Recent != nil || o.cfg.Member != nil) && o.cfg.PoolMap.Replicas() > 1
 	if err := o.cfg.Damage.Accept(force && (replicated || o.cfg.Damage.Incomplete())); err != nil {
 		return err
 	}

@@ -35,7 +35,7 @@ func (o *Operator) Node(ctx context.Context) (admin.NodeStatus, error) {
 	s.Publishers, s.PendingAds = st.Inventory.Counts()
 	s.LostShare, s.Unwritable = st.Condition().LostShare, o.cfg.Replica.Unwritable()
 	s.Damaged = o.cfg.Damage.Detail() != ""
-	s.Compares = o.cfg.Recent != nil
+	s.Compares = o.cfg.Recent != nil || o.cfg.Member != nil
 	s.Rules = o.cfg.Rules()
 	s.Conditions = o.cfg.Board.Report().Conditions
 	left, passedOver, err := o.reindexing()

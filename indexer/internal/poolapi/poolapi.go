@@ -104,7 +104,7 @@ func (k *Keeper) open(ctx context.Context, publishers []peer.ID) map[peer.ID]err
 	errs := make(map[peer.ID]error, len(publishers))
 	var allowed []peer.ID
 	for _, id := range publishers {
-		if errs[id] = admin.ErrNotAllowed; k.cfg.Policy.Replicates(id) {
+		if errs[id] = admin.ErrNotAllowed; k.cfg.Policy.Replicates(id) || k.cfg.Member != nil && k.cfg.Member.HasOtherOwner(id) {
 			allowed = append(allowed, id)
 		}
 	}

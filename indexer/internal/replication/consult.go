@@ -2,8 +2,6 @@ package replication
 
 import (
 	"context"
-	"crypto/sha256"
-	"encoding/binary"
 	"errors"
 	"maps"
 	"reflect"
@@ -14,7 +12,6 @@ import (
 
 	"github.com/signpost-index/signpost/internal/base/wait"
 	"github.com/signpost-index/signpost/internal/cluster/roleops"
-	"github.com/signpost-index/signpost/internal/content/facts"
 	"github.com/signpost-index/signpost/internal/content/segment"
 	"github.com/signpost-index/signpost/internal/replicas/placement"
 	"github.com/signpost-index/signpost/store"
@@ -40,7 +37,7 @@ type census struct {
 	// adopted has what each member had of each segment when its items were last adopted.
 	adopted map[memberSegment]segment.Holding
 	// replaced is when the reader started to store the items of the members in lost again. It is zero if it has not.
-	lost     []peer.ID
+	lost     []roleops.LostMember
 	replaced time.Time
 }
 
@@ -69,7 +66,7 @@ func (c *consulter) run(ctx context.Context) {
 			}
 		}
 		for _, cs := range c.censuses {
-			c.noteReplacement(cs)
+			c.m.noteReplacement(cs.order.Publisher, cs.lost, cs.replaced)
 		}
 	}
 }
@@ -97,7 +94,7 @@ func (c *consulter) update(orders map[peer.ID]roleops.Order) (due []*census) {
 				cs.notBefore = soon
 			}
 		}
-		if !slices.Equal(cs.lost, order.Census.Lost) {
+		if !reflect.DeepEqual(cs.lost, order.Census.Lost) {
 			cs.lost, cs.replaced = order.Census.Lost, time.Time{}
 			c.m.setReplaces(publisher, nil)
 		}
@@ -233,52 +230,4 @@ func (m *Member) isCatchingUp(publisher peer.ID) bool {
 		}
 	}
 	return false
-}
-
-// noteReplacement reports the lost members of a census as replaced, once the log has everything up to a head that was fetched after that.
-func (c *consulter) noteReplacement(cs *census) {
-	m, publisher := c.m, cs.order.Publisher
-	if cs.replaced.IsZero() || m.ingester.Activity(publisher).Synced.Before(cs.replaced) {
-		return
-	}
-	failing, isAll := m.failingAds(publisher)
-	if isAll && !slices.ContainsFunc(failing, func(ad uint64) bool { return !slices.Contains(cs.order.Census.Excused, ad) }) {
-		m.setReplaces(publisher, cs.lost)
-	}
-}
-
-// maxFailing limits admin.Log.Failing.
-const maxFailing = 32
-
-// failingAds returns the value of admin.Log.Failing, and reports whether the log has no other work.
-func (m *Member) failingAds(publisher peer.ID) (fingerprints []uint64, isAll bool) {
-	reader := m.cfg.Store.Reader
-	work := reader.Work(publisher)
-	if work.Unread+work.Unstored > maxFailing {
-		return nil, false
-	}
-	unread, unreadErr := reader.Unread(publisher, maxFailing)
-	unstored, unstoredErr := reader.Backlog(publisher, facts.Position{}, maxFailing)
-	for _, ad := range slices.Concat(unread, unstored) {
-		if ad.Trouble.Attempts > 0 {
-			sum := sha256.Sum256(ad.CID.Bytes())
-			fingerprints = append(fingerprints, binary.BigEndian.Uint64(sum[:]))
-		}
-	}
-	isAll = len(fingerprints) == len(unread)+len(unstored) && !work.NeedsHead && !work.IsLocal
-	return fingerprints, isAll && unreadErr == nil && unstoredErr == nil
-}
-
-func (m *Member) setReplaces(publisher peer.ID, lost []peer.ID) {
-	m.mu.Lock()
-	c := m.chains[publisher]
-	isChange := c != nil && !slices.Equal(c.replaces, lost)
-	m.mu.Unlock()
-	if !isChange || len(lost) > 0 && m.cfg.Store.Sync() != nil { // the report must already have the new items
-		return
-	}
-	m.mu.Lock()
-	c.replaces = lost
-	m.mu.Unlock()
-	m.cfg.Store.ChangeLog.Note(publisher)
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/internal/base/wait"
+	"github.com/signpost-index/signpost/internal/cluster/lost"
 	"github.com/signpost-index/signpost/internal/cluster/roleops"
 	"github.com/signpost-index/signpost/internal/content/segment"
 	"github.com/signpost-index/signpost/internal/replicas/placement"
@@ -77,7 +78,7 @@ func (m *Member) updateLinks(ctx context.Context, wg *sync.WaitGroup) {
 		}
 	}
 	for id, url := range members {
-		if m.links[id] != nil || id == m.cfg.Self {
+		if m.links[id] != nil || id == m.cfg.Self || lost.IsURL(url) {
 			continue
 		}
 		ctx, stop := context.WithCancel(ctx)

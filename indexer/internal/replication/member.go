@@ -260,6 +260,13 @@ func (m *Member) hasEstablishedOwner(publisher peer.ID) bool {
 	return false
 }
 
+// HasOtherOwner reports whether another member has a publisher's log. This one may then keep it too, even if its policy hides the content.
+func (m *Member) HasOtherOwner(publisher peer.ID) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.hasEstablishedOwner(publisher)
+}
+
 // role returns the indexer's role for a publisher, or 0.
 func (m *Member) role(publisher peer.ID) store.Role {
 	if a, ok := m.cfg.Store.Assignment(publisher); ok {
@@ -348,8 +355,9 @@ func (m *Member) Describe(role *admin.PublisherRole) error {
 		log.Duty, log.Replaces = c.offer.Standing.Duty, c.replaces
 	}
 	m.mu.Unlock()
+	log.Remains = roleops.Remains{Checkpoint: apiform.CID(reading.Checkpoint), Unreadable: m.unreadable(publisher)}
 	if !work.IsDone() {
-		log.Failing, _ = m.failingAds(publisher)
+		log.Remains.Failing, _ = m.failingAds(publisher)
 	}
 
 	*role = admin.PublisherRole{

@@ -1,6 +1,7 @@
 package restore
 
 import (
+	"context"
 	"time"
 
 	"github.com/libp2p/go-libp2p/core/peer"
@@ -9,8 +10,8 @@ import (
 )
 
 // CatchUpWithOwners is like CatchUp, for a pool that has segments. The indexer has caught up with a publisher once it has the log of an
-// owner that was not restored. That log knows which items the pool has.
-func (r *Tracker) CatchUpWithOwners(member *replication.Member) {
+// owner that was not restored, and the pool has all items of that log.
+func (r *Tracker) CatchUpWithOwners(ctx context.Context, member *replication.Member) {
 	waiting := r.waiting.Load()
 	if waiting == nil {
 		return
@@ -18,12 +19,13 @@ func (r *Tracker) CatchUpWithOwners(member *replication.Member) {
 	if r.wholePool {
 		r.noteFailures(r.isUnavailable)
 	}
+	var followed []peer.ID
 	for _, id := range *waiting {
 		role, _ := r.cfg.Store.Assignment(id)
 		reading := r.cfg.Store.Reader.Reading(id)
 		for _, owner := range member.FollowedOwners(id) {
 			if !owner.IsRestored && owner.Since.Before(r.since) {
-				r.replicated.Store(id, true)
+				followed = append(followed, id)
 			}
 			isDone := owner.IsStuck || reading.Checkpoint == reading.Newest && !reading.NeedsHead
 			if r.awaitsSuccessor(role) && time.Since(owner.Since) >= successorGrace && isDone {
@@ -31,6 +33,23 @@ func (r *Tracker) CatchUpWithOwners(member *replication.Member) {
 			}
 		}
 	}
+	// The logs must be examined last, because the other owners may just have added the lost items to them.
+	if r.cfg.Store.Sync() != nil {
+		return
+	}
+	lost := member.WithLostItems(ctx, *waiting)
+	r.withLostItems.Store(&lost)
+	for _, id := range followed {
+		if !lost[id] {
+			r.replicated.Store(id, true)
+		}
+	}
+}
+
+// mayHaveLostItems reports whether a publisher's log may have items that no member has.
+func (r *Tracker) mayHaveLostItems(id peer.ID) bool {
+	lost := r.withLostItems.Load()
+	return r.cfg.HasSegments && (lost == nil || (*lost)[id])
 }
 
 // isUnavailable reports whether the indexer cannot fetch all of a publisher's chain.

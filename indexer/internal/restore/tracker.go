@@ -39,7 +39,9 @@ type Config struct {
 	Liveness *liveness.Tracker
 	Ingester *ingest.Ingester
 	OwnOnly  func() bool // see diskwatch.Watch.IsOwnOnly
-	Log      *slog.Logger
+	// HasSegments is true if CatchUpWithOwners is called instead of CatchUp.
+	HasSegments bool
+	Log         *slog.Logger
 }
 
 // Tracker tracks the catch-up of an indexer whose data directory was restored from a snapshot. The indexer may
@@ -59,6 +61,8 @@ type Tracker struct {
 	since time.Time // when the directory was restored
 	// replicated is the set of publishers for which another pool member has an up-to-date replica.
 	replicated sync.Map
+	// withLostItems is the latest result of replication.Member.WithLostItems, or nil.
+	withLostItems atomic.Pointer[map[peer.ID]bool]
 	// continued is the set of publishers that the indexer has handed off, and for which it no longer waits; see handoff.go.
 	continued sync.Map
 
@@ -128,6 +132,9 @@ func (r *Tracker) caughtUp(id peer.ID, phase store.Phase) bool {
 	a, _ := st.Assignment(id)
 	if r.cfg.Policy.Admit(id) != nil || phase == store.PhaseInactive || phase == store.PhaseRemoved {
 		return true
+	}
+	if r.mayHaveLostItems(id) {
+		return false
 	}
 	if a.Role == store.RoleHolder {
 		return !r.awaitsSuccessor(a)

@@ -53,8 +53,24 @@ type Census struct {
 	// Available and Replicated are the same as in placement.Census.
 	Available, Replicated segment.Lengths `json:",omitempty"`
 	// Lost lists the members that have been given up, although they may have had items that no other has. The reader lists them in
-	// admin.PublisherRole.Replaces once it has stored everything up to a head that it has fetched since.
-	Lost []peer.ID `json:",omitempty"`
-	// Excused has the values that are in admin.Log.Failing of all lost owners. The reader need not wait for those advertisements.
-	Excused []uint64 `json:",omitempty"`
+	// admin.Log.Replaces once it has stored everything up to a head that it has fetched since.
+	Lost []LostMember `json:",omitempty"`
+}
+
+// LostMember is an element of Census.Lost.
+type LostMember struct {
+	ID      peer.ID
+	Remains Remains
+	// HasUnknownItems is true if the member had items whose entries the reader does not have.
+	HasUnknownItems bool `json:",omitzero"`
+}
+
+// Remains describes the chain as a member last knew it. Assigners pass it on, and only a reader interprets it.
+type Remains struct {
+	// Checkpoint is an advertisement that a new log must have. Otherwise the member's items may be of a branch that no longer exists.
+	Checkpoint string `json:",omitempty"`
+	// Unreadable grows whenever the log gets items that reading the chain again would not bring back.
+	Unreadable uint64 `json:",omitzero"`
+	// Failing has fingerprints of a few advertisements that the member has failed to fetch. A reader need not wait for those.
+	Failing []uint64 `json:",omitempty"`
 }

@@ -15,12 +15,14 @@ type Progress struct {
 	CheckpointTime time.Time
 	// Height is the number of advertisements up to Checkpoint, and InheritedHeight the part of them that no walk has read.
 	Height, InheritedHeight uint64
-	NeedsHead               bool // the log has no walk from Newest
-	IsPartial               bool // walks end before the start of the chain
+	Forks                   uint64 // grows whenever the publisher may have abandoned a branch
+	NeedsHead               bool   // the log has no walk from Newest
+	IsPartial               bool   // walks end before the start of the chain
 }
 
-// Equal reports whether p and q are the same, apart from CheckpointTime.
+// Equal reports whether p and q are the same, apart from CheckpointTime and Forks, which can differ between members for ever.
 func (p Progress) Equal(q Progress) bool {
+	p.Forks, q.Forks = 0, 0
 	p.CheckpointTime, q.CheckpointTime = time.Time{}, time.Time{}
 	return p == q
 }

@@ -59,7 +59,11 @@ func explainLogs(others []Replica, required segment.Report, isIncomplete bool) R
 		case r.Damaged:
 			return Result{Cause: Damaged, Indexer: r.End.Indexer}
 		case isIncomplete && r.isIngesting() && !placement.Covers([]segment.Report{r.Log.Report}, required):
-			result = Result{Cause: Incomplete, Indexer: r.End.Indexer}
+			result = Result{Cause: Behind, Indexer: r.End.Indexer}
+			for id, holding := range required.Segments {
+				result.Has += uint64(min(r.Log.Segments[id].Items, holding.Items))
+				result.Of += uint64(holding.Items)
+			}
 		}
 	}
 	return result

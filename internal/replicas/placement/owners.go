@@ -30,7 +30,7 @@ func (pl *planner) planOwners(publisher peer.ID) (owners []*Member) {
 		return cmp.Or(pl.Policy.Compare(publisher, a.ID, b.ID), cmp.Compare(b.Room, a.Room))
 	})
 	q := pl.Quorum(publisher)
-	owners = q.choose(candidates)
+	owners = pl.choose(q, candidates, func(m *Member) bool { return hasLog(m) && hasRoom(m) })
 	for _, m := range owners {
 		pl.plan.Owners[publisher] = append(pl.plan.Owners[publisher], m.ID)
 	}

@@ -56,7 +56,7 @@ type Plan struct {
 // the earlier publishers get it.
 func (p *Pool) Plan(publishers []peer.ID, readers map[peer.ID]peer.ID) Plan {
 	pl := &planner{
-		Pool: &Pool{Members: slices.Clone(p.Members), Policy: p.Policy},
+		Pool: &Pool{Members: slices.Clone(p.Members), Policy: p.Policy, StaysPut: p.StaysPut},
 		plan: Plan{
 			Readers: make(map[peer.ID]peer.ID, len(publishers)), Owners: make(map[peer.ID][]peer.ID, len(publishers)),
 			KeptIn: make(map[string]bool),
@@ -101,6 +101,20 @@ func (pl *planner) add(m *Member, step Step) {
 	step.Member = m.ID
 	pl.plan.Steps = append(pl.plan.Steps, step)
 	m.Room -= min(step.Bytes, m.Room)
+}
+
+// choose returns a quorum of the candidates, which are sorted by preference. inPlace reports whether a member needs no step to be in it.
+func (pl *planner) choose(q Quorum, candidates []*Member, inPlace func(*Member) bool) []*Member {
+	if !pl.StaysPut {
+		return q.choose(candidates)
+	}
+	current := slices.DeleteFunc(slices.Clone(candidates), func(m *Member) bool { return !inPlace(m) })
+	for relaxed := q; relaxed.Zones > 0 && len(current) >= q.Members; relaxed.Zones-- {
+		if chosen := relaxed.choose(current); len(chosen) == q.Members {
+			return chosen
+		}
+	}
+	return q.choose(candidates)
 }
 
 // rank sorts members by some scores, of which the first is the most significant. Higher scores come first.

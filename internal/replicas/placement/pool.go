@@ -25,6 +25,8 @@ type Pool struct {
 	// Members omits those that have been given up as lost. Ties are resolved in this order, so it should be stable.
 	Members  []Member
 	Replicas int
+	// StaysPut is true if nothing is to move only for the sake of different zones.
+	StaysPut bool
 	// Policy may be nil. All members are then equal, and each publisher gets the number Replicas.
 	Policy Policy
 }

@@ -78,12 +78,13 @@ func (pl *planner) chooseKeepers(s *segmentPlan, owners []*Member, isUsed map[*M
 		mayCopy := hasRoom && pl.Policy.Allows(m.ID, s.publisher) && pl.Policy.Accepts(m.ID, s.publisher)
 		return !m.IsDraining && (s.isCompleteAt(m) || mayCopy || isRestarting)
 	})
-	return s.quorum.choose(rank(candidates,
+	rank(candidates,
 		func(m *Member) int { return count(s.isCompleteAt(m)) },
 		func(m *Member) int { return count(s.at(m).Needs > 0 || s.at(m).IsIncoming) },
 		func(m *Member) int { return count(slices.Contains(owners, m)) },
 		func(m *Member) int { return count(!m.IsStandby) },
-		func(m *Member) int { return count(isUsed[m]) }))
+		func(m *Member) int { return count(isUsed[m]) })
+	return pl.choose(s.quorum, candidates, s.isCompleteAt)
 }
 
 func (pl *planner) planCopies(s *segmentPlan, keepers []*Member) {

@@ -17,6 +17,9 @@ import (
 // is among its ancestors.
 func (t *tx) noteFork(a *factlog.Ad, previous cid.Cid) {
 	reading := &t.Head.Reading
+	if previous != reading.Newest && previous != reading.Checkpoint && t.isBelowCheckpoint(a, previous) {
+		reading.Forks++
+	}
 	if previous.Defined() && previous == reading.Newest || t.Head.Queued[rows.Unread]+t.Head.Queued[rows.Unstored] == 0 {
 		return
 	}
@@ -33,6 +36,7 @@ func (t *tx) noteFork(a *factlog.Ad, previous cid.Cid) {
 	if !hasWork {
 		return
 	}
+	reading.Forks++
 	copy(reading.Abandoned[1:], reading.Abandoned[:])
 	reading.Abandoned[0], reading.Awaited = branch, facts.AdID{}
 
@@ -43,6 +47,13 @@ func (t *tx) noteFork(a *factlog.Ad, previous cid.Cid) {
 			t.waive(gap, facts.Excluded, "")
 		}
 	}
+}
+
+// isBelowCheckpoint reports whether an advertisement above the checkpoint continues the chain from below it.
+func (t *tx) isBelowCheckpoint(a *factlog.Ad, previous cid.Cid) bool {
+	checkpoint := t.placeOf(t.Head.Reading.Checkpoint)
+	isKnown := !previous.Defined() || t.Peek(t.id(previous)).Read
+	return isKnown && !a.WasVerified && checkpoint.Before(a.Position) && t.placeOf(previous).Before(checkpoint)
 }
 
 // oldestAbove returns the oldest advertisement of a queue that is above a position, and not on an abandoned branch. It may return nil.

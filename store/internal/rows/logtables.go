@@ -94,6 +94,8 @@ type Reading struct {
 	Height uint64
 	// InheritedHeight is the part of Height that no walk has read, because it ended at an inherited checkpoint.
 	InheritedHeight uint64
+	// Forks grows whenever the publisher may have abandoned a branch.
+	Forks uint64
 	// IsPartial is true if walks end before the start of the chain, because its older part was imported, excluded or skipped.
 	IsPartial bool
 	// RefillFailed is true if the publisher has not served the entries of an item since LogHead.Refill was last set.
@@ -108,7 +110,7 @@ type Reading struct {
 // Progress returns the fields that other members get.
 func (w *Reading) Progress() facts.Progress {
 	return facts.Progress{
-		Newest: w.Newest, Checkpoint: w.Checkpoint, CheckpointTime: w.CheckpointTime,
+		Newest: w.Newest, Checkpoint: w.Checkpoint, CheckpointTime: w.CheckpointTime, Forks: w.Forks,
 		Height: w.Height, InheritedHeight: w.InheritedHeight, NeedsHead: w.NeedsHead, IsPartial: w.IsPartial,
 	}
 }
@@ -122,7 +124,7 @@ func (w *Reading) SetProgress(p facts.Progress) error {
 	}
 	w.Newest, w.Checkpoint, w.CheckpointTime = p.Newest, p.Checkpoint, p.CheckpointTime
 	w.Height, w.InheritedHeight, w.NeedsHead, w.IsPartial = p.Height, p.InheritedHeight, p.NeedsHead, p.IsPartial
-	w.Awaited = facts.AdID{}
+	w.Awaited, w.Forks = facts.AdID{}, max(w.Forks, p.Forks)
 	return nil
 }
 
@@ -140,6 +142,7 @@ func (w *Reading) fields(c *codec) {
 	c.hash((*[facts.HashBytes]byte)(&w.Awaited))
 	c.uvarint(&w.Height)
 	c.uvarint(&w.InheritedHeight)
+	c.uvarint(&w.Forks)
 	c.cid(&w.LimitFrom)
 	c.uvarint(&w.LimitDepth)
 	for i := range w.Abandoned {

@@ -1,0 +1,132 @@
+package replication
+
+// A lost member's last report can have names that no log knows any more. Reports alone then never show that the pool has its content again.
+// The reader does instead, once it has stored everything that the publisher serves.
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/binary"
+	"slices"
+	"time"
+
+	"github.com/ipfs/go-cid"
+	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/signpost-index/signpost/internal/cluster/roleops"
+	"github.com/signpost-index/signpost/internal/content/facts"
+	"github.com/signpost-index/signpost/internal/content/segment"
+	"github.com/signpost-index/signpost/internal/replicas/placement"
+)
+
+// noteReplacement reports lost members as replaced, if the log has everything up to a head that was fetched after the given time.
+func (m *Member) noteReplacement(publisher peer.ID, lost []roleops.LostMember, since time.Time) {
+	if since.IsZero() || m.ingester.Activity(publisher).Synced.Before(since) {
+		return
+	}
+	failing, isAll := m.failingAds(publisher)
+	if !isAll {
+		return
+	}
+	// A holder has fetched nothing, so it is excused by what the lost owners have failed to fetch.
+	var excused []uint64
+	for _, member := range lost {
+		excused = append(excused, member.Remains.Failing...)
+	}
+	if slices.ContainsFunc(failing, func(ad uint64) bool { return !slices.Contains(excused, ad) }) {
+		return
+	}
+	var replaced []peer.ID
+	for _, member := range lost {
+		if !member.HasUnknownItems || m.hasReadSameChain(publisher, member.Remains) {
+			replaced = append(replaced, member.ID)
+		}
+	}
+	m.setReplaces(publisher, replaced)
+}
+
+// hasReadSameChain reports whether the log has all advertisements from which a lost member can have had items.
+func (m *Member) hasReadSameChain(publisher peer.ID, lost roleops.Remains) bool {
+	if lost.Unreadable > m.unreadable(publisher) {
+		return false
+	}
+	checkpoint, err := cid.Decode(lost.Checkpoint)
+	if err != nil {
+		return lost.Checkpoint == ""
+	}
+	known, err := m.cfg.Store.InChain(publisher, checkpoint)
+	return known && err == nil
+}
+
+// unreadable returns the value of roleops.Remains.Unreadable.
+func (m *Member) unreadable(publisher peer.ID) uint64 {
+	head := m.logs.Head(publisher)
+	if head.IsConverted {
+		return head.Reading.Forks + 1
+	}
+	return head.Reading.Forks
+}
+
+// maxFailing limits roleops.Remains.Failing.
+const maxFailing = 32
+
+// failingAds returns the value of roleops.Remains.Failing, and reports whether the log has no other work.
+func (m *Member) failingAds(publisher peer.ID) (fingerprints []uint64, isAll bool) {
+	reader := m.cfg.Store.Reader
+	work := reader.Work(publisher)
+	if work.Unread+work.Unstored > maxFailing || m.Duty(publisher) == placement.Follow {
+		return nil, false
+	}
+	unread, unreadErr := reader.Unread(publisher, maxFailing)
+	unstored, unstoredErr := reader.Backlog(publisher, facts.Position{}, maxFailing)
+	for _, ad := range slices.Concat(unread, unstored) {
+		if ad.Trouble.Attempts > 0 {
+			sum := sha256.Sum256(ad.CID.Bytes())
+			fingerprints = append(fingerprints, binary.BigEndian.Uint64(sum[:]))
+		}
+	}
+	isAll = len(fingerprints) == len(unread)+len(unstored) && !work.NeedsHead && !work.IsLocal
+	return fingerprints, isAll && unreadErr == nil && unstoredErr == nil
+}
+
+func (m *Member) setReplaces(publisher peer.ID, lost []peer.ID) {
+	m.mu.Lock()
+	c := m.chains[publisher]
+	isChange := c != nil && !slices.Equal(c.replaces, lost)
+	m.mu.Unlock()
+	if !isChange || len(lost) > 0 && m.cfg.Store.Sync() != nil { // the report must already have the new items
+		return
+	}
+	m.mu.Lock()
+	c.replaces = lost
+	m.mu.Unlock()
+	m.cfg.Store.ChangeLog.Note(publisher)
+}
+
+// WithLostItems returns those of the publishers whose logs have live items that no responding member has, and that have not been stored
+// again.
+func (m *Member) WithLostItems(ctx context.Context, publishers []peer.ID) map[peer.ID]bool {
+	own, wanted := make(map[peer.ID]segment.Report), make(map[peer.ID][]peer.ID)
+	lost := make(map[peer.ID]bool)
+	for _, publisher := range publishers {
+		report, err := m.logs.Report(publisher)
+		lost[publisher] = err != nil
+		isStoredAgain := report.HasDuplicates && m.cfg.Store.Reader.Work(publisher).Unstored == 0
+		if err != nil || isStoredAgain || placement.Covers([]segment.Report{report}, placement.Logged(report)) {
+			continue
+		}
+		own[publisher] = report
+		for _, member := range m.mayKeep(publisher) {
+			wanted[member] = append(wanted[member], publisher)
+		}
+	}
+	others := m.survey(ctx, wanted).Members
+	for publisher, report := range own {
+		all := []segment.Report{report}
+		for _, member := range others {
+			all = append(all, member.Reports[publisher])
+		}
+		lost[publisher] = !placement.Covers(all, placement.Logged(report))
+	}
+	return lost
+}
