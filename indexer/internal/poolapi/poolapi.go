@@ -104,7 +104,9 @@ func (k *Keeper) open(ctx context.Context, publishers []peer.ID) map[peer.ID]err
 	errs := make(map[peer.ID]error, len(publishers))
 	var allowed []peer.ID
 	for _, id := range publishers {
-		if errs[id] = admin.ErrNotAllowed; k.cfg.Policy.Replicates(id) || k.cfg.Member != nil && k.cfg.Member.HasOtherOwner(id) {
+		// The indexer can keep the log of a publisher that its own policy blocks. It then only follows the other owners.
+		isShared := k.cfg.Member != nil && k.cfg.Member.HasOtherOwner(id)
+		if errs[id] = admin.ErrNotAllowed; k.cfg.Policy.Replicates(id) || isShared {
 			allowed = append(allowed, id)
 		}
 	}

@@ -95,7 +95,7 @@ func (r *Reporter) IsShared(publisher peer.ID) bool {
 	}
 	// A new holder's pool map may not list the next owner yet.
 	own, _ := r.cfg.Store.Assignment(publisher)
-	return own.Role == store.RoleHolder || r.cfg.OthersMayHave(publisher)
+	return own.Role == store.RoleHolder || r.cfg.OthersMayHave(publisher) || r.cfg.Member != nil && r.cfg.Member.HasOtherOwner(publisher)
 }
 
 // ReliableReplicas returns the value of admin.Coverage.Replicas. It returns 0 if the pool is not replicated, or if the
@@ -112,7 +112,7 @@ func (r *Reporter) ReliableReplicas() int {
 // keeps the publisher, or if the advertisement is no longer recent.
 func (r *Reporter) Recent(ad store.AdState) *adstatus.Recent {
 	age := r.visibleFor(ad.Time)
-	if !r.IsShared(ad.Publisher) || age >= holdings.RelayedAfter {
+	if !r.IsShared(ad.Publisher) && !ad.IsElsewhere || age >= holdings.RelayedAfter {
 		return nil
 	}
 	recent := &adstatus.Recent{

@@ -194,7 +194,7 @@ func (d *dropper) releaseEmpty(ctx context.Context, orders map[peer.ID]roleops.O
 	defer m.roleChanges.Unlock()
 	var due []peer.ID
 	for publisher, since := range d.empty {
-		isNeeded := len(orders[publisher].Copies) > 0 || m.copier.isCopying(publisher)
+		isNeeded := len(orders[publisher].Copies) > 0 || m.copier.isCopying(publisher) || m.cfg.IsRestored(publisher)
 		if time.Since(since) >= emptyFor && !isNeeded && m.isEmptyHolder(publisher) {
 			due = append(due, publisher)
 		}

@@ -93,6 +93,7 @@ func (m *Member) elect(publisher peer.ID) {
 		m.cfg.Store.Stream.SetFollowed(publisher, isFollowed)
 	}
 	if next.Standing.Duty != last.Standing.Duty {
+		m.cfg.Log.Debug("duty changed", "publisher", publisher, "duty", next.Standing.Duty)
 		m.cfg.Store.ChangeLog.Note(publisher)
 		m.renewWants(publisher)
 		m.reconcile(publisher)

@@ -260,11 +260,16 @@ func (m *Member) hasEstablishedOwner(publisher peer.ID) bool {
 	return false
 }
 
-// HasOtherOwner reports whether another member has a publisher's log. This one may then keep it too, even if its policy hides the content.
+// HasOtherOwner reports whether a connected member has a publisher's log.
 func (m *Member) HasOtherOwner(publisher peer.ID) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.hasEstablishedOwner(publisher)
+	for _, l := range m.links {
+		if l.logs[publisher] != nil {
+			return true
+		}
+	}
+	return false
 }
 
 // role returns the indexer's role for a publisher, or 0.

@@ -141,6 +141,9 @@ func (r *Tracker) caughtUp(id peer.ID, phase store.Phase) bool {
 	}
 	status, _ := r.cfg.Ingester.Status(id)
 	mark := st.DurableProgressSummary(id).Mark
+	if r.cfg.HasSegments {
+		mark.Ad = st.Reader.Reading(id).Checkpoint // the other one passes the advertisements that a frozen indexer leaves waiting
+	}
 	head, none := headOf(status)
 	if !head.Defined() {
 		return none && !mark.Ad.Defined()
