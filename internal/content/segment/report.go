@@ -17,9 +17,9 @@ const (
 // Report is all that assigners and frontends know about one publisher's log at one member. It describes only durable state. The zero value
 // is the report of a member that has nothing.
 type Report struct {
-	Role      Role           `json:",omitzero"`
-	Forgotten Time           `json:",omitzero"` // the segments that were born until then are void, and are not listed
-	Segments  map[ID]Holding `json:",omitempty"`
+	Role      Role     `json:",omitzero"`
+	Forgotten Time     `json:",omitzero"` // the segments that were born until then are void, and are not listed
+	Segments  Holdings `json:",omitempty"`
 	// Open is the segment that the member is writing, or the zero value. The other members' reports of it may be of different ages.
 	Open ID `json:",omitzero"`
 	// HasDuplicates is true if the log has several items of one advertisement.
@@ -28,18 +28,18 @@ type Report struct {
 
 // Holding is what a member has of one segment. Live and Needs may be too high, but are 0 if there are no such items.
 type Holding struct {
-	Applied uint32 `json:",omitzero"` // the entries that the member has applied, which at an owner are those in its log
-	Live    uint32 `json:",omitzero"` // the length that includes all items that are alive according to an owner's log
-	Have    uint32 `json:",omitzero"` // the member has each item up to this number, unless that has been killed
-	Needs   uint32 `json:",omitzero"` // the length that includes all of the member's items
+	Applied uint32 // the entries that the member has applied, which at an owner are those in its log
+	Live    uint32 // the length that includes all items that are alive according to an owner's log
+	Have    uint32 // the member has each item up to this number, unless that has been killed
+	Needs   uint32 // the length that includes all of the member's items
 	// Items is the number of the member's items, and LiveItems that of the items that are alive according to an owner's log.
-	Items, LiveItems uint32 `json:",omitzero"`
+	Items, LiveItems uint32
 	// Bytes is the estimated size of the member's items, and LogBytes that of its entries.
-	Bytes, LogBytes uint64 `json:",omitzero"`
+	Bytes, LogBytes uint64
 	// IsLeaving is true if the member no longer promises to keep its items.
-	IsLeaving bool `json:",omitzero"`
+	IsLeaving bool
 	// IsIncoming is true if the member has started to copy further items.
-	IsIncoming bool `json:",omitzero"`
+	IsIncoming bool
 }
 
 // Promises reports whether others may count on the member for the items up to a name.
