@@ -117,7 +117,7 @@ func (t *tally) decideSegments() Decision {
 	d := Decision{Publishers: len(t.placements), Stuck: make(map[peer.ID]int), Steps: t.forgetExpired()}
 	publishers := t.publishersToPlace(&d)
 	pool := t.pool()
-	plan := pool.Plan(publishers, nil)
+	plan := pool.Plan(publishers)
 
 	orders := orderBook{t: t, pool: pool}
 	for _, s := range plan.Steps {
@@ -287,7 +287,7 @@ func (t *tally) accountOfSegments(p peer.ID) Account {
 	}
 	var plan place.Plan
 	if !t.isExempt(p) {
-		plan = t.pool().Plan([]peer.ID{p}, nil)
+		plan = t.pool().Plan([]peer.ID{p})
 	}
 	a.Waiting = t.obstacle(p, plan, len(plan.Short) > 0)
 	if a.Waiting == "" && len(plan.Cramped) > 0 {

@@ -61,7 +61,8 @@ func Redundancy(responding, absent []segment.Report, limit int) int {
 			continue
 		}
 		isOpen := slices.ContainsFunc(responding, func(r segment.Report) bool { return r.Open == id })
-		limit = min(limit, countFunc(responding, func(r segment.Report) bool { return r.Segments[id].Have >= needs || isOpen && keepsUp(r, id) }))
+		isReplica := func(r segment.Report) bool { return r.Segments[id].Have >= needs || isOpen && keepsUp(r, id) }
+		limit = min(limit, countFunc(responding, isReplica))
 	}
 	return limit
 }

@@ -61,27 +61,6 @@ func haveCaughtUp(q Quorum, owners []*Member, publisher peer.ID, other segment.R
 	})
 }
 
-// planReader chooses the owner that reads a publisher's chain. If none has room, one of the others still applies the removals.
-func (pl *planner) planReader(publisher peer.ID, owners []*Member, current peer.ID) {
-	candidates := pl.matching(func(m *Member) bool { return !m.IsDown && m.Reports[publisher].Role == segment.Owner })
-	if len(candidates) == 0 {
-		return
-	}
-	hasAllEntries := func(m *Member) bool {
-		own := m.Reports[publisher]
-		return !slices.ContainsFunc(candidates, func(other *Member) bool { return !own.HasApplied(other.Reports[publisher]) })
-	}
-	reader := rank(candidates,
-		func(m *Member) int { return count(m.Room > 0) },
-		func(m *Member) int { return count(slices.Contains(owners, m)) },
-		func(m *Member) int { return count(m.ID == current) },
-		func(m *Member) int { return count(hasAllEntries(m)) },
-		func(m *Member) int { return -pl.read[m.ID] })[0]
-	pl.plan.Readers[publisher] = reader.ID
-	pl.read[current]--
-	pl.read[reader.ID]++
-}
-
 func logBytesOf(report segment.Report) (bytes uint64) {
 	for _, holding := range report.Segments {
 		bytes += holding.LogBytes

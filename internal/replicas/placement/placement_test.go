@@ -4,7 +4,6 @@ package placement_test
 
 import (
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 	"testing"
@@ -115,26 +114,10 @@ func TestPlan(t *testing.T) {
 		{"a paused zone is made up for", "a/x owner older, b/x, c/y paused", "b owns, b copies older a"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			if got := describe(poolOf(c.members).Plan([]peer.ID{publisher}, nil)); got != c.want {
+			if got := describe(poolOf(c.members).Plan([]peer.ID{publisher})); got != c.want {
 				t.Errorf("got %q, want %q", got, c.want)
 			}
 		})
-	}
-}
-
-func TestReaderIsChosen(t *testing.T) {
-	for _, c := range []struct{ name, members, current, want string }{
-		{"it stays", "a owner, b owner", "b", "b"},
-		{"it is down", "a owner, b owner down", "b", "a"},
-		{"it is full", "a owner, b owner full", "b", "a"},
-		{"all are full", "a owner full, b owner full", "b", "b"},
-		{"it is draining", "a owner, b owner draining", "b", "a"},
-		{"no owner responds", "a, b owner down", "b", ""},
-	} {
-		plan := poolOf(c.members).Plan([]peer.ID{publisher}, map[peer.ID]peer.ID{publisher: peer.ID(c.current)})
-		if got := string(plan.Readers[publisher]); got != c.want {
-			t.Errorf("%s: got %q, want %q", c.name, got, c.want)
-		}
 	}
 }
 
@@ -145,7 +128,7 @@ func largePool(publishers, segments int) (*placement.Pool, []peer.ID) {
 	for i := range publishers {
 		ids = append(ids, peer.ID(fmt.Sprint(i)))
 	}
-	for _, step := range pool.Plan(ids, nil).Steps {
+	for _, step := range pool.Plan(ids).Steps {
 		report := segment.Report{Role: segment.Owner, Segments: make(map[segment.ID]segment.Holding)}
 		for i := range segments {
 			report.Segments[segment.ID{Born: segment.Time(i + 1)}] = segment.Holding{Applied: 9, Live: 9, Have: 9, Needs: 9, Bytes: 1}
@@ -158,15 +141,12 @@ func largePool(publishers, segments int) (*placement.Pool, []peer.ID) {
 
 func TestLoadIsBalanced(t *testing.T) {
 	pool, publishers := largePool(600, 1)
-	plan := pool.Plan(publishers, nil)
-	if len(plan.Steps) > 0 {
+	if plan := pool.Plan(publishers); len(plan.Steps) > 0 {
 		t.Errorf("the settled pool has the steps %v", plan.Steps)
 	}
-	readers := slices.Collect(maps.Values(plan.Readers))
 	for _, m := range pool.Members {
-		reads := len(slices.DeleteFunc(slices.Clone(readers), func(id peer.ID) bool { return id != m.ID }))
-		if owns := len(m.Reports); owns < 190 || owns > 210 || reads < 90 || reads > 110 {
-			t.Errorf("%s owns %d logs and reads %d chains, want about 200 and 100", string(m.ID), owns, reads)
+		if owns := len(m.Reports); owns < 190 || owns > 210 {
+			t.Errorf("%s owns %d logs, want about 200", string(m.ID), owns)
 		}
 	}
 }
@@ -217,8 +197,7 @@ func TestCovers(t *testing.T) {
 // BenchmarkPlan plans for 10,000 publishers with 240,000 segments.
 func BenchmarkPlan(b *testing.B) {
 	pool, publishers := largePool(10_000, 24)
-	readers := pool.Plan(publishers, nil).Readers
 	for b.Loop() {
-		pool.Plan(publishers, readers)
+		pool.Plan(publishers)
 	}
 }

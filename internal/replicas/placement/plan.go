@@ -38,8 +38,6 @@ type Step struct {
 // Plan is what a pool should do next. A plan repeats the steps of earlier ones until the reports show their effect.
 type Plan struct {
 	Steps []Step
-	// Readers has the owner that is to read each publisher's chain. A publisher has none while no owner responds.
-	Readers map[peer.ID]peer.ID
 	// Owners has the members that are to keep each publisher's log, best first.
 	Owners map[peer.ID][]peer.ID
 	// Cramped lists the publishers whose new content would not get all of its replicas, because too few members have room.
@@ -52,16 +50,11 @@ type Plan struct {
 	KeptIn map[string]bool
 }
 
-// Plan returns the next steps for some publishers. readers is the field Readers of the preceding plan, and may be nil. If room is scarce,
-// the earlier publishers get it.
-func (p *Pool) Plan(publishers []peer.ID, readers map[peer.ID]peer.ID) Plan {
+// Plan returns the next steps for some publishers. If room is scarce, the earlier publishers get it.
+func (p *Pool) Plan(publishers []peer.ID) Plan {
 	pl := &planner{
-		Pool: &Pool{Members: slices.Clone(p.Members), Policy: p.Policy, StaysPut: p.StaysPut},
-		plan: Plan{
-			Readers: make(map[peer.ID]peer.ID, len(publishers)), Owners: make(map[peer.ID][]peer.ID, len(publishers)),
-			KeptIn: make(map[string]bool),
-		},
-		read:    make(map[peer.ID]int),
+		Pool:    &Pool{Members: slices.Clone(p.Members), Policy: p.Policy, StaysPut: p.StaysPut},
+		plan:    Plan{Owners: make(map[peer.ID][]peer.ID, len(publishers)), KeptIn: make(map[string]bool)},
 		sources: make(map[[2]peer.ID]bool),
 	}
 	if p.Policy == nil {
@@ -73,14 +66,10 @@ func (p *Pool) Plan(publishers []peer.ID, readers map[peer.ID]peer.ID) Plan {
 		}
 		pl.Policy = evenPolicy{replicas: p.Replicas, owned: owned}
 	}
-	for _, reader := range readers {
-		pl.read[reader]++
-	}
 	// Logs come first, because a publisher without owners loses its removals too.
 	owners := make([][]*Member, len(publishers))
 	for i, publisher := range publishers {
 		owners[i] = pl.planOwners(publisher)
-		pl.planReader(publisher, owners[i], readers[publisher])
 	}
 	for i, publisher := range publishers {
 		pl.planSegments(publisher, owners[i])
@@ -92,7 +81,6 @@ func (p *Pool) Plan(publishers []peer.ID, readers map[peer.ID]peer.ID) Plan {
 type planner struct {
 	*Pool   // a copy, in which Member.Room excludes what the steps so far need
 	plan    Plan
-	read    map[peer.ID]int     // the number of chains, by reader
 	sources map[[2]peer.ID]bool // the targets and sources of the copies so far
 }
 

@@ -55,7 +55,7 @@ func (p *Pool) CensusWith(q Quorum, publisher peer.ID, reader segment.Report) Ce
 	return census
 }
 
-// NeedsCensus reports whether a reader has anything to adopt, replace or kill. That may be a false alarm if the reports have different ages.
+// NeedsCensus reports whether a reader has anything to adopt, replace or kill. Reports of different ages can cause a false alarm.
 func (p *Pool) NeedsCensus(publisher peer.ID, reader segment.Report) bool {
 	if reader.HasDuplicates {
 		return true

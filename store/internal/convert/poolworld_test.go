@@ -20,6 +20,7 @@ import (
 	"github.com/signpost-index/signpost/internal/content/facts"
 	"github.com/signpost-index/signpost/internal/content/segment"
 	"github.com/signpost-index/signpost/internal/replicas/placement"
+	"github.com/signpost-index/signpost/internal/testutil/election"
 	"github.com/signpost-index/signpost/store/internal/convert"
 	"github.com/signpost-index/signpost/store/internal/factlog"
 	"github.com/signpost-index/signpost/store/internal/records"
@@ -298,15 +299,14 @@ func (p *pool) settle() {
 	publisher := p.chain.publisher
 	for range 10 {
 		p.followAll()
-		plan := p.placement().Plan([]peer.ID{publisher}, map[peer.ID]peer.ID{publisher: p.reader})
-		p.reader = plan.Readers[publisher]
+		p.reader = election.Reader(p.placement(), publisher, p.reader)
 		reader := p.node(p.reader)
 		if !p.isDead {
 			reader.refresh()
 			p.read += reader.view.sync()
 		}
 		p.followAll()
-		plan = p.placement().Plan([]peer.ID{publisher}, plan.Readers)
+		plan := p.placement().Plan([]peer.ID{publisher})
 		for _, step := range plan.Steps {
 			p.node(step.Member).take(step)
 		}

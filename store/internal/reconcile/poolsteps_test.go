@@ -13,6 +13,7 @@ import (
 	"github.com/signpost-index/signpost/internal/content/facts"
 	"github.com/signpost-index/signpost/internal/content/segment"
 	"github.com/signpost-index/signpost/internal/replicas/placement"
+	"github.com/signpost-index/signpost/internal/testutil/election"
 	"github.com/signpost-index/signpost/store/internal/engine"
 	"github.com/signpost-index/signpost/store/internal/factlog"
 	"github.com/signpost-index/signpost/store/internal/postings"
@@ -86,13 +87,18 @@ func (p *pool) planFrom(n *node) placement.Plan {
 	for _, c := range p.chains {
 		publishers = append(publishers, c.publisher)
 	}
-	plan := p.viewFrom(n).Plan(publishers, p.readers)
+	view := p.viewFrom(n)
+	plan := view.Plan(publishers)
 	for _, step := range plan.Steps {
 		if !slices.Contains(p.steps, step) {
 			p.steps = append(p.steps, step)
 		}
 	}
-	p.readers = plan.Readers
+	readers := make(map[peer.ID]peer.ID)
+	for _, publisher := range publishers {
+		readers[publisher] = election.Reader(view, publisher, p.readers[publisher])
+	}
+	p.readers = readers
 	return plan
 }
 
