@@ -2,11 +2,13 @@ package restore
 
 import (
 	"context"
+	"maps"
 	"time"
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/indexer/internal/replication"
+	"github.com/signpost-index/signpost/store"
 )
 
 // CatchUpWithOwners is like CatchUp, for a pool that has segments. The indexer has caught up with a publisher once it has the log of an
@@ -20,9 +22,13 @@ func (r *Tracker) CatchUpWithOwners(ctx context.Context, member *replication.Mem
 		r.noteFailures(r.isUnavailable)
 	}
 	var followed []peer.ID
+	complete := make(map[peer.ID]store.AdRef)
 	for _, id := range *waiting {
 		role, _ := r.cfg.Store.Assignment(id)
 		reading := r.cfg.Store.Reader.Reading(id)
+		mark := r.cfg.Store.DurableProgressSummary(id).Mark
+		mark.Ad = reading.Checkpoint // the other one passes the advertisements that a frozen indexer leaves waiting
+		complete[id] = mark
 		for _, owner := range member.FollowedOwners(id) {
 			if !owner.IsRestored && owner.Since.Before(r.since) {
 				followed = append(followed, id)
@@ -38,7 +44,8 @@ func (r *Tracker) CatchUpWithOwners(ctx context.Context, member *replication.Mem
 		return
 	}
 	lost := member.WithLostItems(ctx, *waiting)
-	r.withLostItems.Store(&lost)
+	maps.DeleteFunc(complete, func(id peer.ID, _ store.AdRef) bool { return lost[id] })
+	r.complete.Store(&complete)
 	for _, id := range followed {
 		if !lost[id] {
 			r.replicated.Store(id, true)
@@ -46,10 +53,15 @@ func (r *Tracker) CatchUpWithOwners(ctx context.Context, member *replication.Mem
 	}
 }
 
-// mayHaveLostItems reports whether a publisher's log may have items that no member has.
-func (r *Tracker) mayHaveLostItems(id peer.ID) bool {
-	lost := r.withLostItems.Load()
-	return r.cfg.HasSegments && (lost == nil || (*lost)[id])
+// checkpoint returns the checkpoint up to which the pool is known to have a publisher's content. It reports false if there is none.
+func (r *Tracker) checkpoint(id peer.ID) (mark store.AdRef, ok bool) {
+	if !r.cfg.HasSegments {
+		return r.cfg.Store.DurableProgressSummary(id).Mark, true
+	}
+	if complete := r.complete.Load(); complete != nil {
+		mark, ok = (*complete)[id]
+	}
+	return mark, ok
 }
 
 // isUnavailable reports whether the indexer cannot fetch all of a publisher's chain.

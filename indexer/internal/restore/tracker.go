@@ -61,8 +61,8 @@ type Tracker struct {
 	since time.Time // when the directory was restored
 	// replicated is the set of publishers for which another pool member has an up-to-date replica.
 	replicated sync.Map
-	// withLostItems is the latest result of replication.Member.WithLostItems, or nil.
-	withLostItems atomic.Pointer[map[peer.ID]bool]
+	// complete has the checkpoints of the logs of which the pool had all items at the last call of CatchUpWithOwners, or is nil.
+	complete atomic.Pointer[map[peer.ID]store.AdRef]
 	// continued is the set of publishers that the indexer has handed off, and for which it no longer waits; see handoff.go.
 	continued sync.Map
 
@@ -133,17 +133,14 @@ func (r *Tracker) caughtUp(id peer.ID, phase store.Phase) bool {
 	if r.cfg.Policy.Admit(id) != nil || phase == store.PhaseInactive || phase == store.PhaseRemoved {
 		return true
 	}
-	if r.mayHaveLostItems(id) {
+	mark, ok := r.checkpoint(id)
+	if !ok {
 		return false
 	}
 	if a.Role == store.RoleHolder {
 		return !r.awaitsSuccessor(a)
 	}
 	status, _ := r.cfg.Ingester.Status(id)
-	mark := st.DurableProgressSummary(id).Mark
-	if r.cfg.HasSegments {
-		mark.Ad = st.Reader.Reading(id).Checkpoint // the other one passes the advertisements that a frozen indexer leaves waiting
-	}
 	head, none := headOf(status)
 	if !head.Defined() {
 		return none && !mark.Ad.Defined()
