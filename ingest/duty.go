@@ -117,6 +117,10 @@ func (w *worker) ownsLog() bool {
 
 // leaveToReader handles the announces that this indexer does not read itself. It reports whether a session is unnecessary for now.
 func (w *worker) leaveToReader(duty placement.Duty) bool {
+	// The request that DutyChanged makes may have been merged with announces, which need no session.
+	if duty == placement.Help && !w.left && !w.i.reader.Work(w.publisher).IsDone() {
+		w.left, w.diskWorkDue = true, time.Now()
+	}
 	if duty == placement.Read {
 		return false
 	}

@@ -474,7 +474,7 @@ func (m *Member) applyUpdate(ctx context.Context, publisher peer.ID, cursor stor
 	if u.Progress != nil && u.Progress.Newest.Defined() && cursor.Progress.Newest.Defined() && u.Progress.Newest != cursor.Progress.Newest {
 		m.cfg.Liveness.Reached(publisher, nil)
 	}
-	if m.Duty(publisher) == placement.Read && len(u.Entries) > 0 {
+	if m.Duty(publisher) != placement.Follow && len(u.Entries) > 0 {
 		m.reconcile(publisher)
 		m.ingester.DutyChanged(publisher) // the entries may have left or finished work
 	}
