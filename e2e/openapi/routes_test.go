@@ -24,6 +24,7 @@ var elsewhere = map[string]string{
 	"/metrics/":                "the reference's name of /metrics",
 	"/signpost/members":        "between the machines of a pool with a join token; see package membership",
 	"/signpost/members/rotate": "the same",
+	"/signpost/v1/segments/":   "between the indexers of a pool; see package replication",
 	"/ipni/v1/ad/":             "a publisher's",
 	"/signpost/v1/blocks/":     "for publishers and indexers; small blocks of a chain together",
 	"/signpost/v1/chain/":      "for publishers and indexers; a hint",
@@ -157,6 +158,9 @@ func TestRoutesAreDocumented(t *testing.T) {
 		}
 		count++
 		path = placeholder.ReplaceAllString(strings.TrimSuffix(path, "{$}"), "{}")
+		if strings.HasPrefix(path, "/signpost/v1/segments/") {
+			path = "/signpost/v1/segments/"
+		}
 		if elsewhere[path] == "" && !within(path) {
 			t.Errorf("%s is registered and not documented", pattern)
 		}

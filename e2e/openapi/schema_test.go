@@ -20,6 +20,7 @@ import (
 	"github.com/signpost-index/signpost/ingest"
 	"github.com/signpost-index/signpost/ingest/ipnisync/ipnihttp"
 	"github.com/signpost-index/signpost/internal/cluster/poolstate"
+	"github.com/signpost-index/signpost/internal/content/segment"
 	"github.com/signpost-index/signpost/internal/features/adstatus"
 	"github.com/signpost-index/signpost/internal/features/statelist"
 	"github.com/signpost-index/signpost/internal/replicas/judge"
@@ -46,6 +47,8 @@ type schemas map[string]any
 func (s schemas) of(t reflect.Type) map[string]any {
 	switch t {
 	case reflect.TypeFor[peer.ID](), reflect.TypeFor[admin.Duration]():
+		return map[string]any{"type": "string"}
+	case reflect.TypeFor[segment.ID](), reflect.TypeFor[segment.Holdings]():
 		return map[string]any{"type": "string"}
 	case reflect.TypeFor[time.Time]():
 		return map[string]any{"type": "string", "format": "date-time"}

@@ -26,6 +26,7 @@ var (
 	wantedLimit   = flag.String("limit", "", "a known limit that fails a history, which is then minimized")
 	scriptFiles   = flag.String("script", "testdata/*.txt", "the files that TestScripts runs")
 	printLogs     = flag.Bool("logs", false, "print the steps and the logs of all daemons")
+	debugLogs     = flag.Bool("debug", false, "include debug messages in the logs")
 	saveTo        = flag.String("save", "", "a directory for the logs of failed histories")
 	recoverWithin = flag.Duration("recover", 75*time.Minute, "the virtual time that a pool has to recover; the longest backoff is an hour")
 	stallLimit    = flag.Duration("stall", 2*time.Minute, "the real time after which a stopped virtual clock ends the tests")
@@ -125,6 +126,7 @@ func playFiles(t *testing.T, pattern string, check func(t *testing.T, name strin
 	for _, file := range files {
 		name := strings.TrimSuffix(filepath.Base(file), ".txt")
 		t.Run(name, func(t *testing.T) {
+			skipMechanism(t, file)
 			t.Parallel()
 			text, err := os.ReadFile(file)
 			if err != nil {

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"testing"
 	"time"
+
+	"github.com/signpost-index/signpost/internal/cluster/protocol"
 )
 
 // Each case invents a wrong answer after some steps, and checks what the model makes of it.
@@ -65,6 +67,9 @@ func TestOracleExcusesOnlyWhatAFaultExplains(t *testing.T) {
 
 // Each case invents a failed lookup after some steps, and checks whether the model blames the fork of a broken chain.
 func TestForkExcusesOnlyInconclusiveAnswersSoonAfterIt(t *testing.T) {
+	if protocol.Segments {
+		t.Skip("with segments, a fork excuses nothing")
+	}
 	const broken = "publish p1 3; lose-entries p1 1; wait 10s; "
 	for _, tc := range []struct {
 		name, steps string

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/signpost-index/signpost/api/health"
+	"github.com/signpost-index/signpost/internal/cluster/protocol"
 	"github.com/signpost-index/signpost/internal/replicas/holdings"
 	"github.com/signpost-index/signpost/internal/serve/membership"
 )
@@ -147,6 +148,9 @@ func (m *machine) mayOvercount(p *publisher) bool {
 // explainOutage returns the limit that lets lookups fail in this way during a single fault or operation, or "". If err joins several
 // errors, the limit must explain each. The caller must hold world.mu.
 func (w *world) explainOutage(err error) knownLimit {
+	if protocol.Segments {
+		return "" // only the reader notices a fork
+	}
 	if joined, ok := err.(interface{ Unwrap() []error }); ok {
 		if slices.ContainsFunc(joined.Unwrap(), func(err error) bool { return w.explainOutage(err) == "" }) {
 			return ""

@@ -11,6 +11,7 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/assigner"
 	"github.com/signpost-index/signpost/indexer"
+	"github.com/signpost-index/signpost/internal/cluster/protocol"
 )
 
 // hasOneReplica checks that a publisher has exactly one owner, and that the owner has caught up. For each advertisement, exactly one
@@ -183,7 +184,11 @@ func TestCopySurvivesCrashes(t *testing.T) {
 			awaitCopied(0.3 + 0.15*float64(n))
 			stored := target.countStored(records[0])
 			w.t.Logf("%s crashes when the target has %d of %d multihashes", victim, stored, perContext)
-			w.must(expect(stored > 0 && stored < perContext, "the target has %d of %d multihashes, want a part", stored, perContext))
+			if protocol.Segments {
+				w.must(expect(stored == 0, "the target shows %d multihashes of an unfinished copy", stored))
+			} else {
+				w.must(expect(stored > 0 && stored < perContext, "the target has %d of %d multihashes, want a part", stored, perContext))
+			}
 			w.do("crash " + victim.name + "; start " + victim.name)
 		}
 		source.retire(time.Minute)

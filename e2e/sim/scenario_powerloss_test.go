@@ -75,7 +75,7 @@ func TestPowerLossKeepsMissesConclusive(t *testing.T) {
 // In each case, the power fails as soon as the pool has reported as indexed an advertisement that only i1 has. Because i1 stays off,
 // lookups of that content must return 503, never 404.
 func TestPowerLossKeepsMissesInconclusive(t *testing.T) {
-	const cutOff, publish = "cut i2 publishers; cut i2 i1; ", "publish p1 1; wait 1s; die p1"
+	const cutOff, publish = "cut i2 publishers; cut i2 i1; cut i2 i3; wait 8s; ", "publish p1 1; wait 1s; die p1"
 	for name, tc := range map[string]struct{ pool, steps, order string }{
 		"the replica is cut off": {"indexers=3", cutOff + publish, indexersFirst},
 		"the assigner fails too": {"indexers=3", "crash i2; " + publish + "; wait 15s; crash a1", assignerFirst},

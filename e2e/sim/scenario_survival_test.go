@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/signpost-index/signpost/api/health"
+	"github.com/signpost-index/signpost/internal/cluster/protocol"
 )
 
 // awaitSurvival waits until the assigner's health report has a survival statement that matches pattern, and returns the report. That
@@ -51,12 +52,17 @@ func TestSurvivalNamesItsObstacle(t *testing.T) {
 
 func TestSurvivalIsNotClaimedWhileAnEmptyDiskFills(t *testing.T) {
 	run(t, "indexers=2 replicas=2 frontends=1", func(w *world) {
-		w.do("publish p1 30; wait 1m; slow p1 1s; wipe i1; wait 5s")
+		w.do("publish p1 30; wait 1m; slow p1 1s")
+		if protocol.Segments {
+			w.do("cut i1 i2") // a copy would take only a moment
+		}
+		w.do("wipe i1; wait 5s")
 		for range 10 {
 			w.awaitSurvival(0, "not survive")
 			time.Sleep(2 * time.Second)
 		}
-		w.awaitSurvival(0, `has \d+ of the 30 advertisements`)
+		w.awaitSurvival(0, `has \d+ of the \d+ advertisements`)
+		w.do("mend i1")
 		w.awaitSurvival(2*time.Minute, "^the pool would survive")
 	})
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/signpost-index/signpost/api/health"
 	"github.com/signpost-index/signpost/assigner"
+	"github.com/signpost-index/signpost/internal/cluster/protocol"
 )
 
 // waitText returns a pattern for the assigner's explanation that an operation is waiting for an indexer to get the content of p.
@@ -59,6 +60,9 @@ func TestDrainExplainsWait(t *testing.T) {
 		w.machine("i1").drain()
 		w.do("at a1 replication p1 1")
 		want := waitText(p, w.machine("i2"), "is behind: it has 3 of the 5 advertisements")
+		if protocol.Segments { // i1 drops the segment that both have
+			want = waitText(p, w.machine("i2"), "is behind: it has 0 of the 2 advertisements")
+		}
 		w.within(20*time.Second, "the assigner explains the drain", func() error { return a.explainsDrain(want) })
 		w.throughout(30*time.Second, func() error { return expect(a.stuckDrain() == "", "the drain is stuck too early") })
 		w.within(40*time.Second, "health explains the drain", func() error { return mentions("health", a.stuckDrain(), want) })
@@ -82,7 +86,11 @@ func TestDrainIsNotStuckIfSlow(t *testing.T) {
 		w.net.Throttle(target.addr, source.addr, 2<<10)
 		source.drain()
 		w.do("wait 75s")
-		w.must(a.explainsDrain(waitText(p, target, "lacks the older advertisements")))
+		reason := "lacks the older advertisements"
+		if protocol.Segments {
+			reason = "is behind: it has 0 of the 1 advertisements"
+		}
+		w.must(a.explainsDrain(waitText(p, target, reason)))
 		w.must(expect(a.stuckDrain() == "", "got the stuck drain %q during a copy", a.stuckDrain()))
 	})
 }
@@ -90,7 +98,7 @@ func TestDrainIsNotStuckIfSlow(t *testing.T) {
 func TestUpgradeExplainsWait(t *testing.T) {
 	run(t, "indexers=2 replicas=2 frontends=1 unobserved", func(w *world) {
 		operator, p := w.machine("a1").operator(), w.publisher("p1")
-		w.do("publish p1 3; wait 5s; cut i2 publishers; cut i2 i1; publish p1 2; wait 5s; die p1; wait 1m")
+		w.do("publish p1 3; wait 5s; cut i2 publishers; cut i2 i1; publish p1 2; wait 10s; die p1; wait 1m")
 		settings := assigner.UpgradeSettings{MaxDown: "1", MinCopies: 1, DownFor: 30 * time.Second, BackWithin: time.Minute}
 		w.ok(operator.Upgrade(w.ctx, settings, []string{w.machine("i1").id.String()}, assigner.Wish{}))
 		stepSays := func(want *regexp.Regexp) func() error {
@@ -100,7 +108,11 @@ func TestUpgradeExplainsWait(t *testing.T) {
 				return mentions("the step", page.Tasks[0].Steps[0].Text, want)
 			}
 		}
-		want := waitText(p, w.machine("i2"), "is behind: it has 3 of the 5 advertisements, and cannot reach the publisher")
+		reason := "is behind: it has 3 of the 5 advertisements"
+		if !protocol.Segments {
+			reason += ", and cannot reach the publisher"
+		}
+		want := waitText(p, w.machine("i2"), reason)
 		w.within(5*time.Second, "the upgrade says why it waits", stepSays(want))
 		w.do("mend i2")
 		w.within(time.Minute, "the upgrade continues", stepSays(regexp.MustCompile("may be restarted now")))

@@ -137,6 +137,8 @@ func (w *world) run(t *testing.T, body func(w *world)) {
 // properties throughout, and any violation fails the test.
 func run(t *testing.T, pool string, body func(w *world)) {
 	t.Helper()
+	scenario, _, _ := strings.Cut(t.Name(), "/")
+	skipMechanism(t, scenario)
 	t.Parallel()
 	s, err := parseShape(strings.Fields(pool))
 	if err != nil {
@@ -294,7 +296,11 @@ func (b *logBuffer) logger(who string, crashed *atomic.Bool) *slog.Logger {
 		}
 		return a
 	}
-	return slog.New(slog.NewTextHandler(logWriter{b, who, crashed}, &slog.HandlerOptions{ReplaceAttr: withoutTime}))
+	options := &slog.HandlerOptions{ReplaceAttr: withoutTime}
+	if *debugLogs {
+		options.Level = slog.LevelDebug
+	}
+	return slog.New(slog.NewTextHandler(logWriter{b, who, crashed}, options))
 }
 
 type logWriter struct {

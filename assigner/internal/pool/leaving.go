@@ -109,7 +109,7 @@ func DescribeWait(w plan.Wait, members []Seen) string {
 // fetchState returns a clause that says whether an indexer is getting the content that it lacks. The role may be nil.
 func fetchState(r *admin.PublisherRole) string {
 	switch {
-	case r == nil:
+	case r == nil || r.Log != nil: // with segments, it comes from other members
 		return ""
 	case r.Obstacles.Denied || r.Obstacles.Blocked:
 		return ", and can only copy from other indexers, because the policy excludes the publisher"

@@ -202,7 +202,8 @@ func (m *Member) hold(publishers []peer.ID) error {
 func (c *copier) noteResult(ctx context.Context, b *batch, err error) {
 	if err == nil {
 		delete(c.sources, b.source)
-		c.m.cfg.Log.Info("copied segments from another indexer", "from", b.source, "publishers", len(b.publishers), "segments", len(b.segments))
+		c.m.cfg.Log.Info("copied segments from another indexer", "from", b.source,
+			"publishers", len(b.publishers), "segments", len(b.segments))
 		return
 	}
 	state := c.sources[b.source]

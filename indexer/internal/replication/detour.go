@@ -16,6 +16,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/api"
+	"github.com/signpost-index/signpost/internal/base/userinput"
 	"github.com/signpost-index/signpost/internal/base/wait"
 )
 
@@ -70,7 +71,7 @@ func (m *Member) routeTo(member peer.ID) string {
 
 // serveDetour passes a request on to a member to which this one is directly connected.
 func (m *Member) serveDetour(w http.ResponseWriter, r *http.Request) {
-	member, _ := peer.Decode(r.PathValue("member")) // no link has the empty ID
+	member, _ := userinput.PeerID(r.PathValue("member")) // no link has the empty ID
 	base := ""
 	m.mu.Lock()
 	if l := m.links[member]; l != nil && l.connection != nil && l.route == l.url {

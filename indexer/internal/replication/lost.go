@@ -10,9 +10,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
 
+	"github.com/signpost-index/signpost/internal/base/userinput"
 	"github.com/signpost-index/signpost/internal/cluster/roleops"
 	"github.com/signpost-index/signpost/internal/content/facts"
 	"github.com/signpost-index/signpost/internal/content/segment"
@@ -50,7 +50,7 @@ func (m *Member) hasReadSameChain(publisher peer.ID, lost roleops.Remains) bool 
 	if lost.Unreadable > m.unreadable(publisher) {
 		return false
 	}
-	checkpoint, err := cid.Decode(lost.Checkpoint)
+	checkpoint, err := userinput.CID(lost.Checkpoint)
 	if err != nil {
 		return lost.Checkpoint == ""
 	}

@@ -47,7 +47,8 @@ func (m *Member) RestoreLost(ctx context.Context, spans []store.Span, publishers
 			needs := own[publisher].Segments[id].Needs
 			source, have := bestSource(others, publisher, id, needs)
 			if through := min(have, needs); through > 0 {
-				ranges[source] = append(ranges[source], store.CopyRange{Segment: store.CopySegment{Publisher: publisher, ID: id}, Through: through})
+				s := store.CopySegment{Publisher: publisher, ID: id}
+				ranges[source] = append(ranges[source], store.CopyRange{Segment: s, Through: through})
 			}
 			isComplete = isComplete && have >= needs
 		}

@@ -11,6 +11,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/api"
+	"github.com/signpost-index/signpost/internal/base/userinput"
 	"github.com/signpost-index/signpost/internal/cluster/protocol"
 	"github.com/signpost-index/signpost/internal/content/segment"
 	"github.com/signpost-index/signpost/store"
@@ -33,7 +34,7 @@ func (m *Member) Handler(ctx context.Context) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Cache-Control", "no-store")
 		if subtle.ConstantTimeCompare([]byte(r.Header.Get("Authorization")), []byte("Bearer "+m.cfg.Token)) != 1 {
-			api.Error(w, http.StatusUnauthorized, "replication requires this pool's index secret: start the indexer with --index-secret FILE")
+			api.Error(w, http.StatusUnauthorized, "replication requires this pool's index secret: start with --index-secret FILE")
 			return
 		}
 		request, cancel := context.WithCancel(r.Context())
@@ -82,7 +83,7 @@ func (m *Member) reportsOf(_ context.Context, publishers []peer.ID) (any, error)
 }
 
 func (m *Member) serveStream(w http.ResponseWriter, r *http.Request) {
-	follower, err := peer.Decode(r.URL.Query().Get("from"))
+	follower, err := userinput.PeerID(r.URL.Query().Get("from"))
 	if err != nil || r.Header.Get("Upgrade") != streamProtocol {
 		api.Error(w, http.StatusUpgradeRequired, "want the caller's peer ID, and Upgrade: "+streamProtocol)
 		return

@@ -85,7 +85,7 @@ func NewPool(indexers func() []Indexer, client *http.Client) *Pool {
 
 // Awaiting makes p wait for indexers that have not seen an advertisement yet, because it may remove content that they return.
 // The function reports whether the indexer with that find URL keeps the publisher, and has yet to process the
-// advertisement that the fields of Recent locate. Awaiting returns p, and must be called before any query. Signpost's own components use it.
+// advertisement that the fields of Recent locate. Awaiting returns p, and must be called before any query. Only Signpost uses it.
 func (p *Pool) Awaiting(awaits func(find string, publisher peer.ID, height uint64, change segment.Name) bool) *Pool {
 	p.awaits = awaits
 	return p

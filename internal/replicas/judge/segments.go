@@ -45,7 +45,8 @@ func coverageOfLogs(readings []Reading, numUnreported int) Judgement {
 		if j.Cause != "" {
 			j.State, j.At = Unreached, takers
 		}
-		if j.Cause != "" && slices.ContainsFunc(readings, func(r Reading) bool { return r.Awaited && slices.Contains(readers, r.Indexer) }) {
+		isAwaited := func(r Reading) bool { return r.Awaited && slices.Contains(readers, r.Indexer) }
+		if j.Cause != "" && slices.ContainsFunc(readings, isAwaited) {
 			j.Missing = 1 // announces are unsigned, so the advertisement may not exist
 		}
 	case replicas > 0 && !isUnfinished:
