@@ -75,7 +75,7 @@ func (s followingSite) Progress() func(peer.ID) follow.Progress {
 			Mark: mark, Addr: r.Addr, Done: r.Height + r.Above, Pending: r.Pending, Error: r.LastError,
 			Walking: r.Gaps > 0 || r.Obstacles.Walking, Readings: pool.Readings(members, publisher), Unreported: pool.Unread(members),
 		}
-		if r.Role == admin.RoleHolder {
+		if r.Role == admin.RoleHolder && r.Log == nil {
 			p = withoutSkipped(p, r)
 		}
 		if r.Pending > 0 {

@@ -125,6 +125,9 @@ func (ix *Indexer) unreplicatedPublishers(ctx context.Context, m admin.PoolMap) 
 	if m.Summary != nil {
 		return nil // this short form of the pool map does not list publishers
 	}
+	if ix.member != nil {
+		return ix.member.Unreplicated(m)
+	}
 	others := make(map[peer.ID][]holdings.Part)
 	for _, m := range m.Members {
 		for _, p := range m.Publishers {

@@ -75,11 +75,13 @@ func TestPowerLossKeepsMissesConclusive(t *testing.T) {
 // In each case, the power fails as soon as the pool has reported as indexed an advertisement that only i1 has. Because i1 stays off,
 // lookups of that content must return 503, never 404.
 func TestPowerLossKeepsMissesInconclusive(t *testing.T) {
-	const cutOff, publish = "cut i2 publishers; cut i2 i1; cut i2 i3; wait 8s; ", "publish p1 1; wait 1s; die p1"
+	const publish = "publish p1 1; wait 1s; die p1"
+	// If i2 is the reader, i1 needs a few seconds to notice that it is stuck.
+	const cutOff = "cut i2 publishers; cut i2 i1; cut i2 i3; publish p1 1; wait 4s; die p1"
 	for name, tc := range map[string]struct{ pool, steps, order string }{
-		"the replica is cut off": {"indexers=3", cutOff + publish, indexersFirst},
+		"the replica is cut off": {"indexers=3", cutOff, indexersFirst},
 		"the assigner fails too": {"indexers=3", "crash i2; " + publish + "; wait 15s; crash a1", assignerFirst},
-		"beyond the checkpoint":  {"indexers=3", "publish p1 1; lose-entries p1 0; wait 5s; " + cutOff + publish, assignerLast},
+		"beyond the checkpoint":  {"indexers=3", "publish p1 1; lose-entries p1 0; wait 5s; " + cutOff, assignerLast},
 		"the mark is on i3":      {"indexers=3", "crash i2; " + publish, "i2 f1 f2 wipe-a1 i3"},
 		"the mark is on a1":      {"indexers=2", "crash i2; " + publish, "f1 f2 i2 a1"},
 		"the mark is lost":       {"indexers=2", "crash i2; " + publish, "f1 f2 i2 wipe-a1"},

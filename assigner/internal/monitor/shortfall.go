@@ -41,6 +41,9 @@ func skippedAds(f *pool.Facts) (n int) {
 	for _, r := range f.Roles {
 		if r.Role == admin.RoleOwner {
 			n += r.LeftOut
+			if r.Log != nil && f.Frozen {
+				n += r.Pending
+			}
 		}
 	}
 	return n

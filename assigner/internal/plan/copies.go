@@ -213,6 +213,9 @@ func (h *Held) isEmpty(noRolesAPI bool) bool {
 	if noRolesAPI {
 		return !h.Unsure
 	}
+	if h.log != nil {
+		return !h.log.HasItems()
+	}
 	hasCheckpoint := h.Mark != "" || max(h.Height, h.Top) > 0
 	return !hasCheckpoint && !h.Loose && len(h.spans) == 0
 }

@@ -124,7 +124,7 @@ func (t *tally) lackingCopies(indexer peer.ID, copies int, tolerance uint64) (pu
 		return nil
 	}
 	return t.publishersOn(indexer, func(c placement) bool {
-		has := c.on.Plain || len(c.Ranges)+len(c.spans) > 0 && !c.isEmpty(false)
+		has := c.on.Plain || (c.log != nil || len(c.Ranges)+len(c.spans) > 0) && !c.isEmpty(false)
 		return has && !t.compareForRestart(c, copies, tolerance).Enough()
 	})
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
+	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/internal/base/userinput"
 	"github.com/signpost-index/signpost/internal/cluster/roleops"
 	"github.com/signpost-index/signpost/internal/content/facts"
@@ -129,4 +130,27 @@ func (m *Member) WithLostItems(ctx context.Context, publishers []peer.ID) map[pe
 		lost[publisher] = !placement.Covers(all, placement.Logged(report))
 	}
 	return lost
+}
+
+// Unreplicated returns the publishers of which this indexer has items that no other has, according to a pool map.
+func (m *Member) Unreplicated(pool admin.PoolMap) (publishers []peer.ID) {
+	own, others := make(map[peer.ID]segment.Report), make(map[peer.ID][]segment.Report)
+	for _, member := range pool.Members {
+		for _, p := range member.Publishers {
+			switch {
+			case p.Log == nil:
+			case member.ID == m.cfg.Self:
+				own[p.Publisher] = p.Log.Report
+			default:
+				others[p.Publisher] = append(others[p.Publisher], p.Log.Report)
+			}
+		}
+	}
+	for publisher, report := range own {
+		if !placement.Covers(others[publisher], report) {
+			publishers = append(publishers, publisher)
+		}
+	}
+	slices.Sort(publishers)
+	return publishers
 }
