@@ -12,6 +12,7 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/assigner"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/failure"
+	"github.com/signpost-index/signpost/internal/cluster/protocol"
 	"github.com/signpost-index/signpost/internal/serve/membership"
 )
 
@@ -23,6 +24,8 @@ type target struct {
 	id      peer.ID // empty, like address, if the operator has named the indexer
 	address string  // of its pool port, as other machines know it
 	isOwner bool    // false if it stores only an older part of the publisher's chain
+	// isReader is true if it reads the publisher's chain for the other owners; see changeLog.
+	isReader bool
 }
 
 // allTargets returns every indexer of the pool if the command has only --data. Otherwise it returns the named indexer.
@@ -75,7 +78,7 @@ func publisherTargets(c *cli.Context, named *admin.Client, given string) (id pee
 	}
 	for _, t := range all {
 		if i := slices.IndexFunc(explained.Places, func(p assigner.Place) bool { return p.Indexer == t.id }); i >= 0 {
-			t.isOwner = explained.Places[i].Role == admin.RoleOwner
+			t.isOwner, t.isReader = explained.Places[i].Role == admin.RoleOwner, explained.Places[i].Reads
 			targets = append(targets, t)
 		}
 	}
@@ -97,6 +100,9 @@ func ownersAmong(targets []target) []target {
 // changeAt calls change for each target, even if some fail. It returns a phrase such as " at 10.0.0.1:3002" that lists the changed
 // indexers, and is empty for a named indexer. Replicas can differ, so admin.ErrNotFound is an error only if all targets return it.
 func changeAt(targets []target, change func(target) error) (where string, err error) {
+	if protocol.Segments {
+		return changeLog(targets, change)
+	}
 	var changed, failed []string
 	notFound := admin.ErrNotFound
 	for _, t := range targets {

@@ -316,6 +316,9 @@ func explainText(s screen.Layout, x assigner.Explanation, now time.Time) string 
 				"  %s done, %s waiting, %s multihashes per second",
 				text.Count(int(p.Height), "ad"), humanize.Comma(int64(p.Pending)), text.Rate(p.Load))
 		}
+		if p.Reads {
+			t.Line("  reads the chain for all replicas")
+		}
 		if p.Filling {
 			t.Line("  is fetching older ads")
 		}

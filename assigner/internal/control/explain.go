@@ -14,6 +14,7 @@ import (
 	"github.com/signpost-index/signpost/assigner/internal/plan"
 	"github.com/signpost-index/signpost/assigner/internal/pool"
 	"github.com/signpost-index/signpost/internal/replicas/judge"
+	"github.com/signpost-index/signpost/internal/replicas/placement"
 )
 
 // maxListed limits the number of items, such as publishers or events, that a response lists.
@@ -106,6 +107,8 @@ type Place struct {
 	Pending int
 	Filling bool    `json:",omitzero"`
 	Load    float64 // multihashes per second
+	// Reads is true if the indexer reads the chain for all replicas. It is set only in a pool that has segments.
+	Reads bool `json:",omitzero"`
 	// NeverFetched is true if the indexer has tried to fetch the publisher's head, but has never got a valid one.
 	// LastError is the cause.
 	NeverFetched bool   `json:",omitzero"`
@@ -220,6 +223,7 @@ func (ctl *Controller) Look(id peer.ID) Explanation {
 			Plain: m.Facts.Plain, Ranges: r.Ranges, Since: r.Since, Mark: r.Mark,
 			Height: r.Height, Pending: r.Pending, Filling: r.Filling,
 			Load: r.MultihashesPerSecond, NeverFetched: r.NeverFetched, LastError: r.LastError,
+			Reads: m.Up && r.Log != nil && r.Log.Duty == placement.Read,
 		})
 		if r.NeverFetched {
 			x.Waiting = "the publisher's head has not been fetched yet: " + r.LastError

@@ -3,6 +3,7 @@ package apiform
 
 import (
 	"cmp"
+	"fmt"
 
 	"github.com/ipfs/go-cid"
 
@@ -88,3 +89,6 @@ func PublisherRole(st store.RoleState, awaited bool) admin.PublisherRole {
 	}
 	return role
 }
+
+// ErrNotOwner is the API's form of store.ErrNotOwner.
+var ErrNotOwner = fmt.Errorf("%w: this indexer is not an owner of the publisher; without --admin, the command finds one", admin.ErrRefused)

@@ -119,7 +119,9 @@ func adError(err error) error {
 	switch {
 	case errors.Is(err, ingest.ErrNotRejected), errors.Is(err, ingest.ErrNotPending):
 		return fmt.Errorf("%w: %w", admin.ErrNotFound, err)
-	case errors.Is(err, ingest.ErrBusy):
+	case errors.Is(err, store.ErrNotOwner):
+		return apiform.ErrNotOwner
+	case errors.Is(err, ingest.ErrBusy), errors.Is(err, store.ErrLogBusy):
 		return fmt.Errorf("%w: %w", admin.ErrBusy, err)
 	}
 	return err

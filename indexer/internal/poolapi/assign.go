@@ -16,6 +16,7 @@ import (
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/api/find"
+	"github.com/signpost-index/signpost/indexer/internal/apiform"
 	"github.com/signpost-index/signpost/indexer/internal/handover"
 	"github.com/signpost-index/signpost/ingest"
 	"github.com/signpost-index/signpost/store"
@@ -163,7 +164,11 @@ func (k *Keeper) Freeze(context.Context) error {
 // Sync implements admin.Indexer.
 func (k *Keeper) Sync(ctx context.Context, publisher peer.ID, o admin.SyncOptions) error {
 	isFullResync := o.Resync && o.Depth <= 0 && !o.Ad.Defined() && o.Addr == nil
-	if as, assigned := k.cfg.Store.Assignment(publisher); assigned && isFullResync {
+	as, assigned := k.cfg.Store.Assignment(publisher)
+	if k.cfg.Member != nil && o.Resync && assigned && as.Role != store.RoleOwner {
+		return apiform.ErrNotOwner
+	}
+	if k.cfg.Member == nil && assigned && isFullResync {
 		if k.cfg.Policy.Admit(publisher) != nil {
 			return admin.ErrNotAllowed
 		}
