@@ -38,6 +38,7 @@ func (ix *Indexer) newMember() *replication.Member {
 		MayKeep:      func(member, publisher peer.ID) bool { return ix.poolMap.View().MayKeep(member, publisher) },
 		Replicas:     ix.poolMap.Replicas,
 		MayRead:      func(publisher peer.ID) bool { return ix.admitPoll(publisher) == nil },
+		IsDeleted:    func(provider peer.ID) bool { return ix.policy.Pool().Deletes(provider) },
 		IsUnwritable: func() bool { return ix.replica.Unwritable() },
 		IsDamaged: func() bool {
 			return ix.damage.Detail() != "" || ix.damage.Incomplete() || ix.store.Condition().LostShare > 0

@@ -102,7 +102,12 @@ func (o *Operator) StartJob(_ context.Context, kind admin.JobKind) error {
 }
 
 // RemoveProvider implements admin.Operator.
-func (o *Operator) RemoveProvider(_ context.Context, provider peer.ID) error {
+func (o *Operator) RemoveProvider(ctx context.Context, provider peer.ID) error {
+	if o.cfg.Member != nil {
+		if err := o.prepareRemoval(ctx, provider); err != nil {
+			return err
+		}
+	}
 	if p, ok, _ := o.cfg.Store.Provider(provider); ok { // RemoveProvider reports an unreadable store
 		o.cfg.Recent.Forget(p.Publisher) // so that no repair brings the provider back
 	}

@@ -36,6 +36,7 @@ func (d *Deleter) Check(ctx context.Context) {
 	if current == last && providers == d.providers {
 		return
 	}
+	isWaiting := false
 	for _, id := range current.Deleted() {
 		if ctx.Err() != nil || d.Policy.Pool() != current {
 			return
@@ -45,12 +46,18 @@ func (d *Deleter) Check(ctx context.Context) {
 		if err == nil && (registered || last == nil || !last.Deletes(id)) {
 			err = d.Remove(ctx, id)
 		}
-		if err != nil && !errors.Is(err, admin.ErrNotFound) {
+		if errors.Is(err, admin.ErrBusy) {
+			d.Policy.cfg.Log.Debug("cannot finish the deletion of a provider yet", "provider", id, "err", err)
+			isWaiting = true
+		} else if err != nil && !errors.Is(err, admin.ErrNotFound) {
 			d.Policy.cfg.Log.Log(ctx, d.failures.Fail(slog.LevelError), "cannot delete a provider; will retry", "provider", id, "err", err)
 			return
 		}
 	}
 	d.failures.End()
+	if isWaiting {
+		return
+	}
 	d.providers = providers
 	d.checked.Store(current)
 }

@@ -7,6 +7,7 @@
 //	copy.go     copying segments; source.go is the other end
 //	drop.go     withdrawing and deleting segments, logs and roles
 //	consult.go  adopting, replacing and killing items according to what the other members have
+//	delete.go   deleting a provider whose items only holders have
 //	lost.go     deciding that the pool has a lost member's content again
 //	restore.go  fetching the postings that a damaged store has lost
 //

@@ -40,6 +40,8 @@ type Config struct {
 	// MayRead reports whether the policy lets the indexer contact a publisher.
 	MayRead      func(publisher peer.ID) bool
 	IsUnwritable func() bool
+	// IsDeleted reports whether the pool's policy deletes a provider.
+	IsDeleted func(provider peer.ID) bool
 	// IsDamaged reports whether the store may have lost postings. IsIncomplete is true if a scan would not notice that.
 	IsDamaged, IsIncomplete func() bool
 	// IsRestored reports whether the indexer may have lost entries of a publisher in a restore, and has not caught up yet.

@@ -24,6 +24,7 @@ func (m *Member) Handler(ctx context.Context) http.Handler {
 	mux.HandleFunc("GET "+streamPath, m.serveStream)
 	mux.HandleFunc(detourPath+"{member}"+Prefix+"{call}", m.serveDetour)
 	mux.HandleFunc("POST "+reportsPath, serveCall(m.reportsOf))
+	mux.HandleFunc("POST "+deletePath, serveCall(m.serveDeletion))
 	mux.HandleFunc("POST "+postingsPath, m.serveScan)
 	mux.HandleFunc("POST "+numbersPath, serveCall(func(ctx context.Context, r pageRequest) (any, error) {
 		return copies.Numbers(ctx, r.Segment, r.After)

@@ -23,6 +23,7 @@ const (
 	numbersPath  = Prefix + "numbers"
 	itemsPath    = Prefix + "items"
 	postingsPath = Prefix + "postings"
+	deletePath   = Prefix + "delete"
 	detourPath   = Prefix + "to/" // followed by a peer ID, and one of the other paths
 
 	streamProtocol = "signpost-segments"

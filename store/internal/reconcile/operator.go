@@ -217,21 +217,55 @@ func (r *Reader) DeleteProvider(ctx context.Context, provider peer.ID) error {
 	return nil
 }
 
-// deleteContexts takes one step in deleting the items of some contexts, and reports whether that was the last.
-func (r *Reader) deleteContexts(st *state.Tx, provider peer.ID, contextIDs [][]byte) (done bool, err error) {
+// ContextsOf returns up to limit contexts of a provider that have items in this store, by publisher. The first call must pass nil, and
+// each further call the result next of the preceding one, until that is nil.
+func (r *Reader) ContextsOf(provider peer.ID, from []byte, limit int) (contexts map[peer.ID][]facts.ContextKey, next []byte, err error) {
+	err = r.s.Read(func(st *state.Tx) (err error) {
+		var contextIDs [][]byte
+		if contextIDs, next, err = records.ContextsOf(st, provider, from, limit); err != nil {
+			return err
+		}
+		contexts, err = r.byPublisher(st, provider, contextIDs)
+		return err
+	})
+	return contexts, next, err
+}
+
+// DeleteContexts is like DeleteProvider, for contexts that another store has found with ContextsOf.
+func (r *Reader) DeleteContexts(ctx context.Context, publisher peer.ID, contexts []facts.ContextKey) (err error) {
+	for done := false; !done && err == nil; {
+		err = r.update("delete content of", publisher, func(t *tx) error {
+			done = t.deleteItems(contexts)
+			return ctx.Err()
+		})
+	}
+	return err
+}
+
+// byPublisher returns the keys of some contexts, by the publishers whose items they have.
+func (r *Reader) byPublisher(st *state.Tx, provider peer.ID, contextIDs [][]byte) (map[peer.ID][]facts.ContextKey, error) {
 	contexts := make(map[peer.ID][]facts.ContextKey)
 	for _, contextID := range contextIDs {
 		id, rec, err := records.Record(st, provider, contextID)
 		if err != nil {
-			return false, err
+			return nil, err
 		}
 		publishers, err := records.PublishersOf(st, id, rec)
 		if err != nil {
-			return false, err
+			return nil, err
 		}
 		for _, publisher := range publishers {
 			contexts[publisher] = append(contexts[publisher], r.s.KeySecret.ContextKey(provider, contextID))
 		}
+	}
+	return contexts, nil
+}
+
+// deleteContexts takes one step in deleting the items of some contexts, and reports whether that was the last.
+func (r *Reader) deleteContexts(st *state.Tx, provider peer.ID, contextIDs [][]byte) (done bool, err error) {
+	contexts, err := r.byPublisher(st, provider, contextIDs)
+	if err != nil {
+		return false, err
 	}
 	done = true
 	for publisher, keys := range contexts {
