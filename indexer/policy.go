@@ -2,6 +2,7 @@ package indexer
 
 import (
 	"context"
+	"log/slog"
 	"maps"
 	"path/filepath"
 
@@ -9,6 +10,7 @@ import (
 
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/indexer/internal/policy"
+	"github.com/signpost-index/signpost/internal/base/wait"
 	"github.com/signpost-index/signpost/internal/cluster/httpclients"
 	"github.com/signpost-index/signpost/internal/cluster/poolpolicy"
 )
@@ -47,7 +49,17 @@ func (ix *Indexer) openPolicy() (err error) {
 // followPoolPolicy brings the pool's policy up to date, and then carries out its deletions until ctx ends.
 func (ix *Indexer) followPoolPolicy(ctx context.Context) error {
 	ix.poolPolicy.Start(ctx, ix.otherMembers(), httpclients.Member(ix.cfg.host))
-	return runPeriodically(ctx, minPause, func() { ix.deleter.Check(ctx) })
+	var failures wait.Streak
+	return runPeriodically(ctx, minPause, func() {
+		if ix.member != nil {
+			released, err := ix.handover.ApplyExpiries(ctx)
+			ix.restored.Dismiss(released)
+			if level := failures.Level(err, slog.LevelWarn); err != nil && ctx.Err() == nil {
+				ix.log.Log(ctx, level, "cannot delete the content of expired publishers; will retry", "err", err)
+			}
+		}
+		ix.deleter.Check(ctx)
+	})
 }
 
 // afterPolicy returns a function that runs a component once the pool's policy is up to date. It is for components that start syncs.

@@ -117,7 +117,11 @@ func (ex *Executor) executeCalls(ctx context.Context, n *Member) {
 			if plan.FillOf(steps[0]) != nil || protocol.Segments { // a new member must know whom to ask for the content
 				ex.mapWriter.distributeMap(ctx, ex.mapWriter.hasUnmappedMember)
 			}
+			expiries := ex.expiryTimes(t, time.Now())
 			outcomes, err := ex.execute(ctx, t, ix)
+			if err == nil {
+				ex.recordExpiries(t, outcomes, expiries)
+			}
 			err = WithCause(err)
 			if ctx.Err() != nil {
 				return

@@ -65,6 +65,8 @@ type Tracker struct {
 	complete atomic.Pointer[map[peer.ID]store.AdRef]
 	// continued is the set of publishers that the indexer has handed off, and for which it no longer waits; see handoff.go.
 	continued sync.Map
+	// dismissed is the set of publishers that were passed to Dismiss.
+	dismissed sync.Map
 
 	// The following fields are used if the whole pool was restored; see unobtainable.go.
 	wholePool    bool
@@ -125,7 +127,7 @@ func (r *Tracker) UpdateWaiting() {
 
 // caughtUp reports whether the indexer has caught up with a publisher, or no longer needs to.
 func (r *Tracker) caughtUp(id peer.ID, phase store.Phase) bool {
-	if r.Replicated(id) || r.restIsUnobtainable(id) {
+	if _, isDismissed := r.dismissed.Load(id); isDismissed || r.Replicated(id) || r.restIsUnobtainable(id) {
 		return true
 	}
 	st := r.cfg.Store
@@ -153,6 +155,15 @@ func (r *Tracker) caughtUp(id peer.ID, phase store.Phase) bool {
 	// its latest head.
 	first, known, err := st.AdState(firstHead)
 	return mark.Ad == head || err == nil && known && first.Publisher == id && first.Pos <= mark.Pos
+}
+
+// Dismiss ends the wait for publishers that the pool has forgotten since the snapshot. They are new if they return.
+func (r *Tracker) Dismiss(publishers []peer.ID) {
+	for _, id := range publishers {
+		if r.Waiting(id) {
+			r.dismissed.Store(id, true)
+		}
+	}
 }
 
 // firstHead returns the first head that was fetched from a publisher, given the most recent one.

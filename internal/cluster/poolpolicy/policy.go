@@ -9,8 +9,9 @@
 //	block PROVIDER      "hide", "delete" or "evict"
 //	delegate PROVIDER   "to", followed by the publishers
 //	unselected ...      see UnselectedPrefix
+//	expired PUBLISHER   see ExpiredPrefix
 //
-// The last three kinds are not lines of the intents file.
+// The last four kinds are not lines of the intents file.
 //
 // Assigners send the entries to the indexers, which apply them. An indexer can miss a change, so frontends also remove blocked providers
 // from all results (see [Tracker]). A block is therefore in effect at a frontend if any daemon that it reaches knows of the block.
@@ -29,6 +30,7 @@ import (
 	"github.com/signpost-index/signpost/internal/base/text"
 	"github.com/signpost-index/signpost/internal/base/userinput"
 	"github.com/signpost-index/signpost/internal/cluster/poolstate"
+	"github.com/signpost-index/signpost/internal/content/segment"
 )
 
 // The keys and values of the entries.
@@ -63,6 +65,7 @@ type Policy struct {
 	blocks        map[peer.ID]string // Hide, Delete or Evict
 	stopped       map[peer.ID]bool
 	relays        map[Relay]bool
+	expired       map[peer.ID]segment.Time
 	delegations   []admin.PublisherList
 
 	encode  sync.Once
@@ -77,6 +80,7 @@ func Of(state poolstate.Set) *Policy {
 		except:        make(map[peer.ID]bool),
 		stopped:       make(map[peer.ID]bool),
 		relays:        make(map[Relay]bool),
+		expired:       make(map[peer.ID]segment.Time),
 		blocks:        make(map[peer.ID]string),
 	}
 	for key, e := range state {
@@ -99,7 +103,7 @@ func Of(state poolstate.Set) *Policy {
 func (p *Policy) addRule(key, value string) bool {
 	kind, subject, _ := strings.Cut(key, " ")
 	prefix := kind + " "
-	if prefix != exceptPrefix && prefix != BlockPrefix && prefix != DelegatePrefix && prefix != UnselectedPrefix {
+	if prefix != exceptPrefix && prefix != BlockPrefix && prefix != DelegatePrefix && prefix != UnselectedPrefix && prefix != ExpiredPrefix {
 		return false
 	}
 	id, err := userinput.StoredPeerID(subject)
@@ -112,6 +116,8 @@ func (p *Policy) addRule(key, value string) bool {
 		if value == Stopped {
 			p.stopped[id] = true
 		}
+	case prefix == ExpiredPrefix:
+		p.expired[id] = parseExpiry(value)
 	case prefix == BlockPrefix:
 		p.blocks[id] = value
 	case prefix == DelegatePrefix:

@@ -9,6 +9,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/internal/content/facts"
+	"github.com/signpost-index/signpost/internal/content/segment"
 	"github.com/signpost-index/signpost/store/internal/factlog"
 	"github.com/signpost-index/signpost/store/internal/records"
 	"github.com/signpost-index/signpost/store/internal/rows"
@@ -182,6 +183,15 @@ func (r *Reader) Forget(ctx context.Context, publisher peer.ID) error {
 		return err
 	}
 	return r.AwaitPurge(ctx, publisher)
+}
+
+// Void deletes the segments of a publisher's log that were born until the given time; see factlog.Tx.Forget. It works at a holder too.
+func (r *Reader) Void(publisher peer.ID, until segment.Time) error {
+	_, err := r.Logs.Update("forget the expired segments of", publisher, func(t *factlog.Tx) error {
+		t.Forget(until)
+		return nil
+	})
+	return err
 }
 
 // AwaitPurge finishes deleting the void part of a publisher's log.
