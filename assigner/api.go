@@ -15,6 +15,7 @@ import (
 type (
 	PoolPage    = monitor.PoolPage
 	Member      = monitor.Member
+	Progress    = pool.Progress
 	Placement   = monitor.Placement
 	Explanation = control.Explanation
 	Place       = control.Place

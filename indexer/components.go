@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/libp2p/go-libp2p/core/peer"
+	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/signpost-index/signpost/announce/message"
 	"github.com/signpost-index/signpost/indexer/internal/backfill"
@@ -132,6 +133,10 @@ func (ix *Indexer) newHandover() *handover.Handover {
 }
 
 func (ix *Indexer) newCopier() *backfill.Copier {
+	var registerer prometheus.Registerer = ix.registry
+	if ix.member != nil {
+		registerer = prometheus.NewRegistry() // the member exports the progress of copies
+	}
 	return backfill.New(backfill.Config{
 		Host:        ix.cfg.host,
 		Self:        ix.id,
@@ -153,7 +158,7 @@ func (ix *Indexer) newCopier() *backfill.Copier {
 		IsFull:     func() bool { return ix.disk.IsFull() || ix.disk.IsOwnOnly() },
 		Repaired:   ix.repaired,
 		Log:        ix.log,
-		Registerer: ix.registry,
+		Registerer: registerer,
 	})
 }
 

@@ -264,6 +264,7 @@ func (ix *Indexer) open() error {
 	ix.liveness.SetSyncer(ix.ingester)
 	if ix.member != nil {
 		ix.member.SetIngester(ix.ingester)
+		ix.registry.MustRegister(ix.member.CopyRatio())
 	}
 	if ix.cfg.Gossip != nil {
 		cfg := *ix.cfg.Gossip

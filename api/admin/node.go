@@ -137,6 +137,8 @@ type NodeStatus struct {
 	ReindexPassedOver int     `json:",omitzero"`
 	// Copies lists the running transfers to and from other indexers.
 	Copies []Copy `json:",omitempty"`
+	// Finished is set only in a pool that has segments.
+	Finished Transfers `json:",omitzero"`
 	// Following describes the upstream indexes whose publishers the indexer also ingests (--follow).
 	Following []Followed `json:",omitempty"`
 	// Rules describes the policy and the denylist in effect.
@@ -174,6 +176,7 @@ type Copy struct {
 	Publishers           int
 	Since                time.Time // start of the transfer, or of the process if that is later
 	Done                 float64   // fraction of the index that has been read, 0 to 1
+	Bytes                uint64    `json:",omitzero"` // estimated size of the whole transfer; set only in a pool that has segments
 	Multihashes          uint64    // number of multihashes copied after the time in Since
 	MultihashesPerSecond float64
 	SecondsLeft          float64 `json:",omitzero"`

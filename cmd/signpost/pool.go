@@ -263,10 +263,17 @@ func planText(_ screen.Layout, p assigner.PlanPage) string {
 	for _, s := range p.Steps {
 		t.Line("%s", stepText(s))
 	}
+	for _, transfer := range p.Transfers {
+		if transfer.Kind == admin.TransferCopy {
+			t.Line("copy %s from %s to %s", transfer, transfer.From, transfer.Indexer)
+		} else {
+			t.Line("drop %s at %s", transfer, transfer.Indexer)
+		}
+	}
 	for _, waiting := range p.Waiting {
 		t.Line("%s", waiting)
 	}
-	if len(p.Steps)+len(p.Underway)+len(p.Waiting) == 0 {
+	if len(p.Steps)+len(p.Underway)+len(p.Transfers)+len(p.Waiting) == 0 {
 		t.Line("nothing to do")
 	}
 	return t.String()

@@ -20,6 +20,7 @@ import (
 	"github.com/signpost-index/signpost/internal/base/text"
 	"github.com/signpost-index/signpost/internal/cluster/checkin"
 	"github.com/signpost-index/signpost/internal/cluster/lost"
+	"github.com/signpost-index/signpost/internal/cluster/protocol"
 	"github.com/signpost-index/signpost/internal/features/poolpage"
 	"github.com/signpost-index/signpost/internal/replicas/judge"
 )
@@ -70,7 +71,7 @@ func memberTable(s screen.Layout, p assigner.PoolPage, verdict string) string {
 	machines := hasMachines(p)
 	zoned := slices.ContainsFunc(p.Members, func(m assigner.Member) bool { return m.Zone != "" })
 	for _, m := range p.Members {
-		copies += copyLines(m.Copies) + waitingLine(m)
+		copies += progressLines(m) + waitingLine(m)
 		state, usage := api.PlainText(string(m.State), maxStateShown), ""
 		if m.Usage >= 0 && m.AsOf.IsZero() {
 			usage = fmt.Sprintf("%.1f %% %s", m.Usage, m.UsageOf)
@@ -251,6 +252,21 @@ func waitingLine(m assigner.Member) string {
 	var t screen.Text
 	if m.Waiting != "" {
 		t.Line("waiting    the drain of %s waits for %s", text.Host(m.Admin), m.Waiting)
+	}
+	return t.String()
+}
+
+// progressLines formats the progress of an indexer's drain, and of the copies to it.
+func progressLines(m assigner.Member) string {
+	if !protocol.Segments {
+		return copyLines(m.Copies)
+	}
+	var t screen.Text
+	if m.Drain.Bytes > 0 {
+		t.Line("draining   %s: other indexers have %s", text.Host(m.Admin), m.Drain)
+	}
+	if m.Incoming.Bytes > 0 {
+		t.Line("copying    to %s: %s", text.Host(m.Admin), m.Incoming)
 	}
 	return t.String()
 }

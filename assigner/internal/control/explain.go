@@ -46,6 +46,8 @@ type PlanPage struct {
 	Unread int `json:",omitzero"`
 	// Waiting has one sentence for each drain that Steps do not finish. It names a publisher and the cause.
 	Waiting []string `json:",omitempty"`
+	// Transfers sums up the copies and drops that the indexers have yet to finish. It is set only in a pool that has segments.
+	Transfers []admin.Transfer `json:",omitempty"`
 }
 
 func (ctl *Controller) getPlan(*http.Request) (any, error) {
@@ -53,6 +55,7 @@ func (ctl *Controller) getPlan(*http.Request) (any, error) {
 	v := ctl.Pool.Planner.Peek(now)
 	d := plan.Decide(v)
 	p := PlanPage{Time: now, Steps: []PlannedStep{}, Underway: []PlannedStep{}, Unplaced: d.Unplaced, Unread: v.Unread}
+	p.Transfers = d.Workload.Transfers
 	for _, s := range d.Steps {
 		p.Steps = append(p.Steps, planned(s))
 	}

@@ -17,6 +17,7 @@ import (
 	"github.com/signpost-index/signpost/assigner/internal/pool"
 	"github.com/signpost-index/signpost/internal/base/text"
 	"github.com/signpost-index/signpost/internal/base/wait"
+	"github.com/signpost-index/signpost/internal/cluster/protocol"
 )
 
 // taskBehavior defines the behavior of one kind of task.
@@ -221,7 +222,9 @@ func (ctl *Controller) Tasks(now time.Time) []Task {
 		all = append(all, drainTask(d, members))
 	}
 	for i := range members {
-		if t, ok := fillTask(members, i); ok {
+		if protocol.Segments {
+			all = append(all, copyTasks(members[i])...)
+		} else if t, ok := fillTask(members, i); ok {
 			all = append(all, t)
 		}
 	}
@@ -240,6 +243,9 @@ func drainTask(d intents.Drain, members []pool.Seen) Task {
 		s.Admin = m.Admin
 		s.Text = fmt.Sprintf("the indexer still owns %s and stores older "+
 			"content of %d more", text.Count(owned, "publisher"), m.Publishers()-owned)
+		if m.Drain.Bytes > 0 {
+			s.Text = "other indexers have " + m.Drain.String() + "; " + s.Text
+		}
 		if m.Leaving.Waiting != "" {
 			s.Text += "; it waits for " + m.Leaving.Waiting
 		}
@@ -248,6 +254,15 @@ func drainTask(d intents.Drain, members []pool.Seen) Task {
 		}
 	}
 	return t
+}
+
+// copyTasks returns a task for the progress of the copies to a member, if there are any.
+func copyTasks(m pool.Seen) []Task {
+	if m.Incoming.Since.IsZero() {
+		return nil
+	}
+	step := TaskStep{Indexer: m.ID(), Admin: m.Admin, State: StepRunning, Since: m.Incoming.Since, Text: "copied " + m.Incoming.String()}
+	return []Task{{ID: string(TaskFill) + "-" + m.ID().String(), Kind: TaskFill, State: TaskRunning, Steps: []TaskStep{step}}}
 }
 
 // behindAds is the number of pending ads above which an owner is considered to be catching up with a chain.

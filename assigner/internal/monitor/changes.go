@@ -97,7 +97,8 @@ func (w *survivalWatch) update(state poolState, now time.Time, judge func([]pool
 	changedAreSafe := func(members []pool.Seen) bool {
 		return judge(pool.Only(members, changed), behind) == judge(pool.Only(members, nil), behind)
 	}
-	copies := func(m pool.Seen) bool { return m.Facts != nil && len(m.Facts.Node.Copies) > 0 } // the result may show their progress
+	// The result may show the progress of copies.
+	copies := func(m pool.Seen) bool { return m.Facts != nil && len(m.Facts.Node.Copies) > 0 || m.Incoming.Bytes > 0 }
 	if all || !slices.Equal(behind, w.behind) || slices.ContainsFunc(slices.Concat(before, members), copies) ||
 		!changedAreSafe(before) || !changedAreSafe(members) {
 		w.result = judge(members, behind)

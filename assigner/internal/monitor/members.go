@@ -87,6 +87,8 @@ type Member struct {
 	New bool `json:",omitzero"`
 	// Waiting is set while a drain of the indexer waits. It gives the number of publishers, an example, and the cause.
 	Waiting string `json:",omitempty"`
+	// Drain and Incoming are the progress of its drain and of all copies to it. They are set only in a pool that has segments.
+	Drain, Incoming pool.Progress `json:",omitzero"`
 	// AsOf is when these figures were read. It is present only if the indexer is currently not responding.
 	AsOf time.Time `json:",omitzero"`
 }
@@ -110,6 +112,7 @@ func MemberOf(s pool.Seen) Member {
 		m.PendingAds += skippedAds(f)
 	}
 	m.Copies = slices.DeleteFunc(slices.Clone(f.Node.Copies), func(c admin.Copy) bool { return c.To != f.ID })
+	m.Drain, m.Incoming = s.Drain, s.Incoming
 	m.Zone, m.Waiting = f.Node.Zone, s.Leaving.Waiting
 	m.StoredBytes, m.RoomBytes = f.Node.StoredBytes, f.Room()
 	m.FreezePercent, m.Full = max(f.Node.FreezePercent, 0), isFull(s)

@@ -160,8 +160,13 @@ func leavingOf(m pool.Seen, requests intents.Requests) *poolpage.Leaving {
 	if m.Leaving.Since.IsZero() || m.Facts == nil || !drained && m.Facts.Owned() == 0 {
 		return nil
 	}
+	var copied string
+	if m.Drain.Bytes > 0 {
+		copied = m.Drain.String()
+	}
 	return &poolpage.Leaving{
-		Node: m.ID(), Drained: drained, Why: d.Reason, Since: m.Leaving.Since, Waiting: m.Leaving.Waiting,
+		Copied: copied,
+		Node:   m.ID(), Drained: drained, Why: d.Reason, Since: m.Leaving.Since, Waiting: m.Leaving.Waiting,
 		Owned: m.Facts.Owned(), OwnedTotal: m.Leaving.Owned, Held: m.Publishers(), HeldTotal: m.Leaving.Held,
 	}
 }

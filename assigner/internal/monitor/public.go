@@ -21,7 +21,7 @@ var public = newAllowlist(map[reflect.Type]string{
 		"Full ReserveBytes ReserveAt Zone",
 	reflect.TypeFor[poolpage.Daemon]():    "Name Role State Self Silent",
 	reflect.TypeFor[poolpage.Task]():      "ID State Done Total Node Step Actions",
-	reflect.TypeFor[poolpage.Leaving]():   "Node Drained Since Owned OwnedTotal Held HeldTotal Waiting",
+	reflect.TypeFor[poolpage.Leaving]():   "Node Drained Since Owned OwnedTotal Held HeldTotal Waiting Copied",
 	reflect.TypeFor[poolpage.Steps]():     "Kind Why On From Total Done Unsure",
 	reflect.TypeFor[poolpage.Publisher](): "ID Node Owners Standing Lag Gaps Rate LastError IndexSeconds Multihashes",
 	reflect.TypeFor[judge.Judgement]():    "State Finds Unreachable Gap Detail Missing Whole Cause At",

@@ -229,6 +229,9 @@ func keepersOf(publisher peer.ID, members []pool.Seen) []pool.Seen {
 func backfillProgress(publisher peer.ID, keepers []pool.Seen) string {
 	name := text.Short(publisher.String())
 	for _, m := range keepers {
+		if works(m) && m.Incoming.Bytes > 0 {
+			return fmt.Sprintf("%s is on %s, which has copied %s", name, m.Host(), m.Incoming)
+		}
 		if !works(m) || m.Facts.Node.Frozen || !m.Facts.Role(publisher).Filling {
 			continue
 		}

@@ -52,7 +52,7 @@ func (b *orderBook) add(s place.Step) {
 		order.Disown = true
 	case place.Copy:
 		items := b.t.heldBy(b.t.indexer(s.Source), s.Publisher).report().Segments[s.Segment].Items
-		order.Copies = append(order.Copies, roleops.Copy{Segment: s.Segment, Source: s.Source, Items: items})
+		order.Copies = append(order.Copies, roleops.Copy{Segment: s.Segment, Source: s.Source, Items: items, Bytes: s.Bytes})
 	case place.Abandon:
 		order.Abandon = append(order.Abandon, s.Segment)
 	case place.Drop:

@@ -363,6 +363,8 @@ type Decision struct {
 	TakenZones [][]string
 	// Orders has the copies and drops for each indexer, if the pool has segments.
 	Orders map[peer.ID][]roleops.Order
+	// Workload sums up those orders for operators.
+	Workload Workload
 }
 
 // HomelessExamples returns the first few of the unplaced publishers.

@@ -142,6 +142,7 @@ func (t *tally) decideSegments() Decision {
 	d.Orders, d.Unplaced = orders.byIndexer(), len(d.Homeless)
 	d.Unfilled = Unfilled{Publishers: len(plan.Short), Bytes: int64(plan.Unplaced), OtherZones: slices.Sorted(maps.Keys(plan.KeptIn))}
 	d.TakenZones = t.zonesOfCramped(pool, plan)
+	d.Workload = workloadOf(pool, plan.Steps)
 	d.Waits = t.waitsOfDrains(plan, d.Stuck)
 	for _, move := range t.balance(nil) {
 		d.Steps = append(d.Steps, Step{Kind: Assign, Publisher: move.Publisher, Indexer: move.Indexer, Why: move.Why})

@@ -8,6 +8,7 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/assigner/internal/plan"
 	"github.com/signpost-index/signpost/internal/base/text"
+	"github.com/signpost-index/signpost/internal/cluster/protocol"
 )
 
 // stalledAfter is how long a drain may wait without progress before health reports it.
@@ -50,7 +51,13 @@ func (p *Planner) noteLeaving(d plan.Decision, now time.Time) {
 		n.leaving.Held = max(n.leaving.Held, len(f.Roles))
 		if w, waits := d.Waits[f.ID]; waits {
 			members := p.registry.snapshots(now)
-			n.leaving.noteWait(DescribeWait(w, members), progressOfDrain(f, members), now)
+			var progress drainProgress
+			if protocol.Segments {
+				progress = progressOfLogs(n, members)
+			} else {
+				progress = progressOfDrain(f, members)
+			}
+			n.leaving.noteWait(DescribeWait(w, members), progress, now)
 		} else {
 			n.leaving.noteWait("", drainProgress{}, now)
 		}

@@ -58,6 +58,7 @@ type Member struct {
 	mapWrite       mapWriteProgress // MapWriter
 	steps          stepProgress     // Executor
 	leaving        Leaving          // Planner
+	transfers      transferProgress // Planner
 	poll           pollProgress     // Poller
 }
 

@@ -94,6 +94,7 @@ func (p *Planner) noteOutcome(d plan.Decision, now time.Time) {
 		}
 	}
 	p.last = d
+	p.noteWorkload(d.Workload, now)
 	p.noteLeaving(d, now)
 	states := make(map[State]int, len(p.registry.members))
 	for _, n := range p.registry.members {

@@ -202,6 +202,7 @@ func (p *Poller) FinishPoll(n *Member, seq uint64, f *Facts, err error, now time
 		p.history.noteRestart(n, now)
 	}
 	if err == nil {
+		p.history.noteTransfers(n, f)
 		p.freshness.notePolled(n.poll.start, now)
 	}
 	n.poll.finish(seq, err, now)

@@ -145,6 +145,7 @@ func (reg *Registry) snapshot(n *Member, now time.Time) Seen {
 		Joining: n.joining(now, reg.cfg.Grace), LostDisk: n.lostDisk, Failing: n.poll.failingSince, ReadAt: n.poll.lastSuccess,
 		Steps: len(n.steps.underway), Leaving: n.leaving, Expected: reg.assumedRestartingUntil(n, now), Moved: n.movedID,
 	}
+	s.Drain, s.Incoming = n.transfers.drain.Progress, n.transfers.incoming.Progress
 	s.New = reg.discoveryLeft(n, now) > 0
 	s.Awaited = n.awaited(now, reg.cfg.Grace) && s.Expected.IsZero()
 	if s.Facts != nil {

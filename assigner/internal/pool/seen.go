@@ -39,6 +39,8 @@ type Seen struct {
 	HasPinned bool
 	Steps     int // number of steps in progress
 	Leaving   Leaving
+	// Drain and Incoming are the progress of its drain and of the copies to it, if the pool has segments.
+	Drain, Incoming Progress
 	// Expected is set if the member has never been polled successfully, and the pool assumes that it is a known indexer
 	// restarting at a new address. Expected is the time at which that assumption ends.
 	Expected time.Time

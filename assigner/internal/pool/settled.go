@@ -28,7 +28,7 @@ type planInputs struct {
 
 // isEmpty reports whether a plan has nothing to do, and nothing to wait for.
 func isEmpty(v plan.View, d plan.Decision) bool {
-	return len(v.Busy)+len(d.Steps)+len(d.Orders)+len(d.Stuck)+len(d.Waits)+d.Unplaced+d.Unfilled.Publishers == 0
+	return len(v.Busy)+len(d.Steps)+len(d.Orders)+len(d.Workload.Transfers)+len(d.Stuck)+len(d.Waits)+d.Unplaced+d.Unfilled.Publishers == 0
 }
 
 // outlineOf returns a view without the publishers, and without the figures that only affect where publishers are placed.

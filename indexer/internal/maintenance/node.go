@@ -29,7 +29,7 @@ func (o *Operator) Node(ctx context.Context) (admin.NodeStatus, error) {
 	s.AwaySeconds = o.cfg.AwayFor().Seconds()
 	s.Copies = o.cfg.Copier.Progress()
 	if o.cfg.Member != nil {
-		s.Copies, s.SegmentRoom = o.cfg.Member.Copies(), o.cfg.Member.Room()
+		s.Copies, s.Finished, s.SegmentRoom = o.cfg.Member.Copies(), o.cfg.Member.Finished(), o.cfg.Member.Room()
 	}
 	s.Following = o.cfg.Follower.Status()
 	s.Publishers, s.PendingAds = st.Inventory.Counts()

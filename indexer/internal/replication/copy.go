@@ -60,6 +60,7 @@ type batch struct {
 	segments   []store.CopySegment
 	publishers []peer.ID // sorted
 	items      int
+	bytes      uint64
 }
 
 // Copies returns the progress of the copy that the indexer is receiving, if there is one.
@@ -109,6 +110,7 @@ func (c *copier) nextBatch() (largest *batch) {
 				continue
 			}
 			b.segments, b.items = append(b.segments, store.CopySegment{Publisher: publisher, ID: order.Segment}), b.items+int(order.Items)
+			b.bytes += order.Bytes
 			if len(b.publishers) == 0 || b.publishers[len(b.publishers)-1] != publisher {
 				b.publishers = append(b.publishers, publisher)
 			}
@@ -153,7 +155,7 @@ func (c *copier) copy(ctx context.Context, b *batch) error {
 	defer cancel()
 	defer context.AfterFunc(b.connection, cancel)()
 
-	progress := admin.Copy{From: b.source, To: m.cfg.Self, Publishers: len(b.publishers), Since: time.Now().UTC()}
+	progress := admin.Copy{From: b.source, To: m.cfg.Self, Publishers: len(b.publishers), Bytes: b.bytes, Since: time.Now().UTC()}
 	c.progress.Store(new(progress))
 	defer c.progress.Store(nil)
 	c.running.Store(b)
@@ -202,6 +204,11 @@ func (m *Member) hold(publishers []peer.ID) error {
 func (c *copier) noteResult(ctx context.Context, b *batch, err error) {
 	if err == nil {
 		delete(c.sources, b.source)
+		copied := admin.Transfer{Kind: admin.TransferCopy, From: b.source, Segments: len(b.segments), Bytes: b.bytes}
+		for _, publisher := range b.publishers {
+			copied.AddPublisher(publisher)
+		}
+		c.m.noteFinished(copied)
 		c.m.cfg.Log.Info("copied segments from another indexer", "from", b.source,
 			"publishers", len(b.publishers), "segments", len(b.segments))
 		return

@@ -6,6 +6,7 @@
 //	elect.go    which owner reads a chain
 //	copy.go     copying segments; source.go is the other end
 //	drop.go     withdrawing and deleting segments, logs and roles
+//	finished.go what operators see of copies and drops
 //	consult.go  adopting, replacing and killing items according to what the other members have
 //	delete.go   deleting a provider whose items only holders have
 //	lost.go     deciding that the pool has a lost member's content again

@@ -9,6 +9,7 @@ import (
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
+	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/internal/base/wait"
 	"github.com/signpost-index/signpost/internal/cluster/roleops"
 	"github.com/signpost-index/signpost/internal/content/changetrack"
@@ -90,17 +91,19 @@ func (d *dropper) finish(ctx context.Context) {
 		return
 	}
 	pool := d.m.survey(ctx, wanted)
+	dropped := admin.Transfer{Kind: admin.TransferDrop}
 	for _, order := range due {
-		if err := d.m.drop(ctx, pool, order); err != nil {
+		if err := d.m.drop(ctx, pool, order, &dropped); err != nil {
 			d.m.cfg.Log.Debug("cannot finish a drop; will retry", "publisher", order.Publisher, "err", err)
 			continue
 		}
 		delete(d.withdrawn, order.Publisher)
 	}
+	d.m.noteFinished(dropped)
 }
 
-// drop deletes what the members of a pool promise to keep, and renews the promise for the rest.
-func (m *Member) drop(ctx context.Context, pool *placement.Pool, order roleops.Order) error {
+// drop deletes what the members of a pool promise to keep, and renews the promise for the rest. It adds what it has deleted to sum.
+func (m *Member) drop(ctx context.Context, pool *placement.Pool, order roleops.Order, sum *admin.Transfer) (err error) {
 	m.roleChanges.Lock()
 	defer m.roleChanges.Unlock()
 	publisher := order.Publisher
@@ -114,6 +117,11 @@ func (m *Member) drop(ctx context.Context, pool *placement.Pool, order roleops.O
 	defer m.ActivityChanged(publisher)
 	defer m.renewWants(publisher)
 	approval := pool.ApproveWith(order.Quorum, m.cfg.Self, publisher, own)
+	defer func() {
+		if err == nil {
+			addDropped(sum, publisher, own, approval)
+		}
+	}()
 	if len(approval.Drop) > 0 {
 		err = m.logs.Drop(publisher, approval.Drop)
 		m.cfg.Log.Log(ctx, slog.LevelDebug, "dropped surplus segments", "publisher", publisher, "segments", len(approval.Drop), "err", err)

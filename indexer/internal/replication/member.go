@@ -82,6 +82,7 @@ type Member struct {
 	feeds       map[*feed]bool
 	orders      map[peer.ID]roleops.Order
 	ordersUntil time.Time
+	finished    admin.Transfers
 }
 
 // chain is the state of a publisher for which the indexer has a role.

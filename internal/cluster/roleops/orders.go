@@ -46,6 +46,7 @@ type Copy struct {
 	Segment segment.ID
 	Source  peer.ID
 	Items   uint32 // their number at the source, on which the memory for the copy depends
+	Bytes   uint64 // the estimated size of what the target does not have yet
 }
 
 // Census is what only an assigner can tell a reader about the other members.

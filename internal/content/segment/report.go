@@ -87,6 +87,14 @@ func (r Report) Bytes() (bytes uint64) {
 	return bytes
 }
 
+// LogBytes returns the estimated size of the member's entries.
+func (r Report) LogBytes() (bytes uint64) {
+	for _, h := range r.Segments {
+		bytes += h.LogBytes
+	}
+	return bytes
+}
+
 // Outline returns a hash of the role, and of the state in which the member has each segment. It does not change while a segment only grows.
 func (r Report) Outline() uint64 {
 	type outline struct {

@@ -224,6 +224,7 @@ type Leaving struct {
 	Since   time.Time
 	Why     string
 	Waiting string // the publishers that a drain waits for, and the cause
+	Copied  string // how many of the drain's bytes other indexers have, and the time left; empty if that is unknown
 	// Owned is the number of publishers that the indexer still owns. Held is Owned plus the publishers for which it
 	// only keeps older content. OwnedTotal and HeldTotal are the initial values of these two counts, from when this
 	// assigner first saw the indexer frozen or draining.

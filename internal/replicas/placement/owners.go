@@ -14,7 +14,7 @@ import (
 func (pl *planner) planOwners(publisher peer.ID) (owners []*Member) {
 	var logBytes uint64
 	for i := range pl.Members {
-		logBytes = max(logBytes, logBytesOf(pl.Members[i].Reports[publisher]))
+		logBytes = max(logBytes, pl.Members[i].Reports[publisher].LogBytes())
 	}
 	hasLog := func(m *Member) bool { return m.Reports[publisher].Role != segment.Holder }
 	hasRoom := func(m *Member) bool {
@@ -59,11 +59,4 @@ func haveCaughtUp(q Quorum, owners []*Member, publisher peer.ID, other segment.R
 		own := m.Reports[publisher]
 		return m.IsDown || own.Role != segment.Owner || own.Behind(other) > toleratedLag
 	})
-}
-
-func logBytesOf(report segment.Report) (bytes uint64) {
-	for _, holding := range report.Segments {
-		bytes += holding.LogBytes
-	}
-	return bytes
 }
