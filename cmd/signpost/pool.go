@@ -113,8 +113,7 @@ func poolCommand() *cli.Command {
 			changeCommand("deny", "stop ingesting from a publisher, or from all publishers", "PUBLISHER|all",
 				"deny 12D3KooW...\n\n"+
 					"Indexed content is kept. \"all\" also cancels earlier requests to allow individual publishers.", wishAllowed(false)),
-			changeCommand("clean", "delete surplus replicas of content", "", "clean --dry-run",
-				func(w *poolChange) (assigner.Done, error) { return w.client.Clean(w.ctx, w.Bool(flagDryRun), w.why) },
+			changeCommand("clean", "delete surplus replicas of content", "", "clean --dry-run", wishClean,
 				boolFlag(flagDryRun, "only report what the assigner would delete")),
 			changeCommand("discard", "delete a replica that cannot be merged with the others", "PUBLISHER INDEXER",
 				"discard 12D3KooWpublisher... 12D3KooWindexer... --dry-run\n\n"+

@@ -13,10 +13,14 @@ import (
 	"github.com/signpost-index/signpost/assigner/internal/pool"
 	"github.com/signpost-index/signpost/internal/base/advice"
 	"github.com/signpost-index/signpost/internal/base/text"
+	"github.com/signpost-index/signpost/internal/cluster/protocol"
 )
 
 // clean handles the command that makes subsequent plans delete surplus replicas and other duplicates. A dry run only lists them.
 func (ctl *Controller) clean(r *request) (Done, error) {
+	if protocol.Segments {
+		return ctl.reportSurplus(r)
+	}
 	dry := r.boolParam("dry-run", true)
 	if r.err != nil {
 		return Done{}, r.err

@@ -11,11 +11,15 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/assigner/internal/conflict"
 	"github.com/signpost-index/signpost/assigner/internal/pool"
+	"github.com/signpost-index/signpost/internal/cluster/protocol"
 )
 
 // discard handles the command that deletes one replica of a publisher, without proof that the others have all of its content. It is the
 // remedy for the conflicts that package conflict finds.
 func (ctl *Controller) discard(r *request) (Done, error) {
+	if protocol.Segments {
+		return ctl.discardSegments(r)
+	}
 	dry, publisher, m := r.boolParam("dry-run", true), r.publisher(), r.indexer()
 	if r.err != nil {
 		return Done{DryRun: dry}, r.err

@@ -28,16 +28,17 @@ type Planner struct {
 	recordFailures wait.Streak // used only by Plan
 
 	// Registry.mu guards the fields below.
-	moves  *rate.Limiter // limits rebalancing moves
-	last   plan.Decision // the last plan
-	inputs planInputs    // of the last plan
+	moves    *rate.Limiter       // limits rebalancing moves
+	last     plan.Decision       // the last plan
+	inputs   planInputs          // of the last plan
+	discards map[peer.ID]discard // by publisher
 
 	extending []peer.ID // the publishers whose empty ranges are being extended; see suspendPlanning
 }
 
 func newPlanner(cfg *Config, registry *Registry, executor *Executor) *Planner {
 	moves := rate.NewLimiter(rate.Every(time.Hour/time.Duration(max(cfg.Moves, 1))), max(cfg.Moves/60, 1))
-	p := &Planner{cfg: cfg, registry: registry, executor: executor, moves: moves}
+	p := &Planner{cfg: cfg, registry: registry, executor: executor, moves: moves, discards: make(map[peer.ID]discard)}
 	p.relocations.surveys = make(chan chan<- Duplicates, 1)
 	return p
 }
@@ -75,7 +76,7 @@ func (p *Planner) Dispatch(d plan.Decision, now time.Time) {
 	p.registry.mu.Lock()
 	defer p.registry.mu.Unlock()
 	moves := p.executor.enqueue(d.Steps, now)
-	p.executor.setOrders(d.Orders)
+	p.executor.setOrders(p.withDiscards(d.Orders))
 	for range moves {
 		p.moves.AllowN(now, 1)
 	}
