@@ -73,7 +73,12 @@ func (ix *Indexer) afterPolicy(ctx context.Context, run func(context.Context) er
 // rules returns the value of admin.NodeStatus.Rules.
 func (ix *Indexer) rules() *admin.Rules {
 	current := ix.policy.Pool()
+	var reading admin.Reading
+	if quota := ix.cfg.PublisherAllowance; ix.member != nil {
+		reading = admin.Reading{AdsAnHour: quota.AdsAnHour, BytesAnHour: quota.BytesAnHour, HasMirror: ix.cfg.MirrorTo != ""}
+	}
 	return &admin.Rules{
+		Reading:      reading,
 		Policy:       ix.policy.Digest(),
 		PoolPolicy:   current.Digest(),
 		Deleting:     !ix.deleter.HasApplied(current),

@@ -165,6 +165,16 @@ type Rules struct {
 	AnyPublisher bool `json:",omitzero"`
 	// Denylist is the SHA-256 of the denylist in hexadecimal, or empty if there is none.
 	Denylist string `json:",omitempty"`
+	// Reading is set only in a pool that has segments.
+	Reading Reading `json:",omitzero"`
+}
+
+// Reading has the settings that apply to a publisher only while the indexer reads its chain for the other replicas.
+//
+// This is an implementation detail of Signpost.
+type Reading struct {
+	AdsAnHour, BytesAnHour int64 `json:",omitzero"` // the quota of each publisher
+	HasMirror              bool  `json:",omitzero"`
 }
 
 // Lookups is a node's lookup rate and its 99th percentile latency in seconds.

@@ -59,12 +59,40 @@ func describeDifferences(members []pool.Seen, current *poolpolicy.Policy, fronte
 	if groups := groupByRules(upToDate, func(r *admin.Rules) string { return r.Policy }); len(groups) > 1 {
 		details = append(details, "the indexers' own policies differ: "+describeGroups(groups))
 	}
+	details = append(details, differingReaders(members)...)
 	if groups := groupByRules(members, denylistOf); len(groups) > 1 {
 		details = append(details, "the denylists differ: "+describeGroups(groups))
 	} else if len(frontendLists) > 1 {
 		details = append(details, "the frontends' denylists differ: "+describeGroups(frontendLists))
 	}
 	return strings.Join(details, "; ")
+}
+
+// differingReaders describes the settings that would affect a publisher differently depending on the owner that reads its chain.
+func differingReaders(members []pool.Seen) (details []string) {
+	members = slices.DeleteFunc(slices.Clone(members), func(m pool.Seen) bool { return !m.Up || !m.Facts.Node.Compares })
+	mirrors := groupByRules(members, func(r *admin.Rules) string { return strconv.FormatBool(r.Reading.HasMirror) })
+	if len(mirrors) > 1 {
+		details = append(details, "the mirror misses the chains that are read on "+listHosts(mirrors["false"])+", where --mirror is not set")
+	}
+	for _, quota := range []struct {
+		flag string
+		of   func(*admin.Rules) string
+	}{
+		{"--publisher-ads", func(r *admin.Rules) string { return strconv.FormatInt(r.Reading.AdsAnHour, 10) }},
+		{"--publisher-bytes", func(r *admin.Rules) string { return strconv.FormatInt(r.Reading.BytesAnHour, 10) }},
+	} {
+		groups := groupByRules(members, quota.of)
+		if len(groups) < 2 {
+			continue
+		}
+		var parts []string
+		for _, value := range slices.Sorted(maps.Keys(groups)) {
+			parts = append(parts, value+" on "+listHosts(groups[value]))
+		}
+		details = append(details, quota.flag+" is "+text.Some(parts, maxListedIndexers, ", but "))
+	}
+	return details
 }
 
 // hasApplied reports whether a member has reported that it applies a policy, and has made its deletions.

@@ -9,6 +9,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/assigner/internal/pool"
+	"github.com/signpost-index/signpost/internal/cluster/protocol"
 	"github.com/signpost-index/signpost/internal/replicas/judge"
 )
 
@@ -77,10 +78,11 @@ func (w *publisherWatch) summary(state poolState, admission func(peer.ID) judge.
 
 // survivalWatch holds the last judgement of survival, and its inputs. The zero value is ready for use.
 type survivalWatch struct {
-	state  poolState
-	lags   lagWatch
-	behind []laggard
-	result survival
+	state   poolState
+	lags    lagWatch
+	cursors cursorWatch
+	behind  []laggard
+	result  survival
 }
 
 // update returns what judge returns for all publishers, but reuses the last result if the changes cannot affect it.
@@ -88,9 +90,14 @@ func (w *survivalWatch) update(state poolState, now time.Time, judge func([]pool
 	before, members := w.state.members, state.members
 	changed, all := state.changedSince(w.state)
 	var behind []laggard
-	if all {
+	switch {
+	case protocol.Segments && all:
+		behind = w.cursors.update(members, now)
+	case protocol.Segments:
+		behind = w.cursors.updateChanged(members, changed, now)
+	case all:
 		behind = w.lags.update(members, now)
-	} else {
+	default:
 		behind = w.lags.updateChanged(members, changed, now)
 	}
 	// A publisher that is safe does not affect the result, so it is judged like no publisher at all.

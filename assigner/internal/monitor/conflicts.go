@@ -7,6 +7,7 @@ import (
 	"github.com/signpost-index/signpost/assigner/internal/conflict"
 	"github.com/signpost-index/signpost/internal/base/advice"
 	"github.com/signpost-index/signpost/internal/base/text"
+	"github.com/signpost-index/signpost/internal/cluster/protocol"
 )
 
 // This file has the texts of the condition health.ReplicaBehind. It reports the owners that do not catch up (survival.go), and
@@ -14,6 +15,9 @@ import (
 
 // conflicts returns the cached list of conflicts.
 func (w *ReplicaWatch) conflicts() []conflict.Conflict {
+	if protocol.Segments {
+		return nil // replicas of a log cannot conflict
+	}
 	ctl := w.controller
 	return w.lastConflicts.Get(struct{}{}, func(now time.Time) []conflict.Conflict {
 		members := ctl.Pool.Registry.Members(now)

@@ -261,11 +261,15 @@ type laggard struct {
 	indexer   peer.ID
 	host      string
 	has, of   uint64 // the numbers of advertisements that it and the leading owner have applied
+	entries   uint64 // the number of log entries that it has not applied, if the pool has segments
 	stuck     bool   // it is neither working on them nor making progress
 }
 
 func (l laggard) String() string {
 	name := text.Short(l.publisher.String())
+	if l.entries > 0 {
+		return fmt.Sprintf("%s has not applied the last %d entries of the log of %s", l.host, l.entries, name)
+	}
 	if l.has >= l.of {
 		return fmt.Sprintf("%s has other advertisements of %s than its replica", l.host, name)
 	}
