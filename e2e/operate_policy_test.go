@@ -3,9 +3,11 @@ package e2e
 import (
 	"fmt"
 	"net/http"
+	"strings"
 	"testing"
 
 	"github.com/signpost-index/signpost/e2e/internal/harness"
+	"github.com/signpost-index/signpost/internal/cluster/protocol"
 )
 
 func TestPolicyCommandsApplyToAllMachines(t *testing.T) {
@@ -42,6 +44,38 @@ func TestPolicyCommandsApplyToAllMachines(t *testing.T) {
 	for _, m := range machines {
 		m.AwaitOutput(t, "store status --json", `"Records":0`)
 	}
+}
+
+func TestProviderIsDeletedAtAFormerOwner(t *testing.T) {
+	t.Parallel()
+	machines := harness.StartServePool(t, harness.WorkDir(t), "--replication", "1", "--rebalance-moves", "0")
+	b := publishAndFind(t, machines[0].HTTP, "former owner")
+	id := b.ID.String()
+	former := machineWithRecord(t, machines)
+	former.Expect(t, "freeze", 0)
+	former.AwaitOutput(t, "pool explain "+id, "holder "+former.ID)
+
+	if protocol.Segments {
+		former.Expect(t, "store remove-provider "+id, 1, "--whole-pool")
+		former.Expect(t, "store remove-provider "+id+" --admin "+former.Pool, 1, "--whole-pool")
+	}
+	former.Expect(t, "store remove-provider "+id+" --whole-pool", 0)
+	former.AwaitOutput(t, "store status --json", `"Records":0,`)
+	former.Expect(t, "policy allow "+id, 0)
+	former.Expect(t, "ad resync "+id, 0)
+	harness.Eventually(t, "the resync has restored the content", func() error { return b.Want.Check(former.HTTP) })
+}
+
+// machineWithRecord returns the first machine that stores exactly one record.
+func machineWithRecord(t *testing.T, machines []*harness.Served) *harness.Served {
+	t.Helper()
+	for _, m := range machines {
+		if strings.Contains(m.Run(t, "store", "status", "--json").Stdout, `"Records":1,`) {
+			return m
+		}
+	}
+	t.Fatal("no machine has exactly one record")
+	return nil
 }
 
 // awaitLookupStatus waits until a lookup of the named content gets the given status.

@@ -12,7 +12,9 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/signpost-index/signpost/assigner"
 	"github.com/signpost-index/signpost/e2e/internal/harness"
+	"github.com/signpost-index/signpost/internal/cluster/protocol"
 	"github.com/signpost-index/signpost/internal/serve/membership"
 )
 
@@ -57,6 +59,26 @@ func splitByOwnership(t *testing.T, machines []*harness.Served, c *harness.Chain
 		return nil
 	})
 	return owners, other
+}
+
+// fetchersAmong returns the owners that fetch a chain from its publisher. With segments, only the reader does.
+func fetchersAmong(t *testing.T, owners []*harness.Served, c *harness.Chain) (fetchers []*harness.Served) {
+	t.Helper()
+	harness.Eventually(t, "the chain has a reader", func() error {
+		var explained assigner.Explanation
+		if err := json.Unmarshal([]byte(owners[0].Run(t, "pool", "explain", c.ID.String(), "--json").Stdout), &explained); err != nil {
+			return err
+		}
+		fetchers = slices.DeleteFunc(slices.Clone(owners), func(m *harness.Served) bool {
+			reads := func(p assigner.Place) bool { return p.Reads && p.Indexer.String() == m.ID }
+			return protocol.Segments && !slices.ContainsFunc(explained.Places, reads)
+		})
+		if protocol.Segments && len(fetchers) != 1 {
+			return fmt.Errorf("got %+v", explained.Places)
+		}
+		return nil
+	})
+	return fetchers
 }
 
 func TestEveryCommandWorksOnEveryMember(t *testing.T) {
@@ -124,7 +146,7 @@ func TestEveryCommandWorksOnEveryMember(t *testing.T) {
 		{"ad requeue HEAD", 1, "HEAD"},
 		{"ad skip --publisher PUB HEAD", 1, "HEAD"},
 		// These come last, because they change the state of the pool.
-		{"ad resync example", 0, "OWNER"},
+		{"ad resync example", 0, "FETCHER"},
 		{"store reindex", 0, "reprocessing"},
 		{"pool move PUB OWNER OWNER", 1, ""},
 		{"pool drain SELF", 0, ""},
@@ -136,12 +158,13 @@ func TestEveryCommandWorksOnEveryMember(t *testing.T) {
 	}
 	// TestManualUnderServe runs these, which take long or can be run only once.
 	covered := []string{"store remove-unfollowed", "health", "pool page", "pool upgrade", "pool reindex", "store remove-provider"}
-	stranger := harness.NewChain(t, "stranger").ID
+	stranger, fetcher := harness.NewChain(t, "stranger").ID, fetchersAmong(t, owners, b.Chain)[0]
 	for _, test := range tests {
 		covered = append(covered, test.line)
 		for _, m := range machines {
 			fill := strings.NewReplacer("PUB", b.ID.String(), "HEAD", b.Head.String(), "CID", harness.Raw(b.Ads[0].Multihashes[0]).String(),
-				"ADDR", b.Addr.String(), "OWNER", owners[0].Pool, "SELF", m.Pool, "STRANGER", stranger.String(), "DEST", m.Dir+"-backup")
+				"ADDR", b.Addr.String(), "OWNER", owners[0].Pool, "SELF", m.Pool, "STRANGER", stranger.String(), "DEST", m.Dir+"-backup",
+				"FETCHER", fetcher.Pool)
 			m.Expect(t, fill.Replace(test.line), test.code, fill.Replace(test.want))
 			if test.line == "ad resync example" {
 				m.AwaitIdle(t, b.Chain)
@@ -167,8 +190,11 @@ func TestCommandsFindTheRightMember(t *testing.T) {
 	mhs := harness.Multihashes("late", 3)
 	stuck := b.Push(b.Ad("late", harness.NewChain(t, "elsewhere").Entries(mhs, 10)[0])).String()
 	b.Announce(other.HTTP)
-	for _, owner := range owners {
-		other.AwaitOutput(t, "status --publisher "+id+" --admin "+owner.Pool, "delayed     ad "+stuck)
+	fetchers := fetchersAmong(t, owners, b.Chain)
+	var fetcherAddrs []string
+	for _, m := range fetchers {
+		other.AwaitOutput(t, "status --publisher "+id+" --admin "+m.Pool, "delayed     ad "+stuck)
+		fetcherAddrs = append(fetcherAddrs, m.Pool)
 	}
 	other.Expect(t, "status --publisher "+id, 0, owners[0].Pool, owners[1].Pool, "delayed     ad "+stuck)
 	watch := harness.Spawn(t, dir, "watch", "status", "--publisher", id, "--watch", "--json", "--data", other.Dir)
@@ -177,10 +203,16 @@ func TestCommandsFindTheRightMember(t *testing.T) {
 		return json.Unmarshal(line, &p) == nil && p.Indexer == owners[1].Pool
 	})
 	watch.Stop()
-	other.Expect(t, "ad skip --publisher "+id+" "+stuck, 0, owners[0].Pool, owners[1].Pool)
+	other.Expect(t, "ad skip --publisher "+id+" "+stuck, 0, fetcherAddrs...)
+	for _, owner := range owners {
+		other.AwaitOutput(t, "status --publisher "+id+" --admin "+owner.Pool, "all known advertisements are processed")
+	}
 	b.Entries(mhs, 10)
 	other.Expect(t, "ad requeue "+stuck, 0, "will be retried at")
 	other.AwaitOutput(t, "find "+harness.Raw(mhs[0]).String(), id)
+	for _, owner := range owners {
+		owner.AwaitOutput(t, "store status --json", `"Records":2,`)
+	}
 
 	// A command that names an indexer applies only to that one.
 	owners[0].Expect(t, "ad resync "+id+" --admin "+other.Pool, 1, "never reached")
@@ -197,6 +229,10 @@ func TestCommandsFindTheRightMember(t *testing.T) {
 		}
 		return nil
 	})
+	if protocol.Segments { // the log brings the resync to the other owner when that returns
+		other.Expect(t, "ad resync "+id, 0, "at "+owners[1].Pool+", for all replicas")
+		return
+	}
 	other.Expect(t, "ad resync "+id, 1, "done at "+owners[1].Pool, "failed at "+owners[0].Pool)
 }
 
