@@ -238,6 +238,10 @@ func (m *Member) Own(publishers []peer.ID) []error {
 			c.notBefore = time.Now().Add(newOwnerPause)
 		}
 		m.mu.Lock()
+		if elected := m.chains[publisher]; elected != nil {
+			// An election may have seen the new role already. The feeds ignore the wants that answer its offer while that seems ended.
+			c.offer, c.isFollowed = elected.offer, elected.isFollowed
+		}
 		c.isJoining = c.awaitsAdoption || m.hasEstablishedOwner(publisher)
 		m.chains[publisher], m.unadopted[publisher] = c, true
 		m.mu.Unlock()
