@@ -15,6 +15,9 @@ import (
 // content that they have yet to fetch.
 func Needing(v View, indexer peer.ID) []peer.ID {
 	t := newTally(v)
+	if v.Segments {
+		return t.needingSegments(indexer)
+	}
 	return t.publishersOn(indexer, func(c placement) bool { return !c.on.Lost && t.needs(c) })
 }
 

@@ -1,0 +1,50 @@
+package plan
+
+import (
+	"slices"
+
+	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/signpost-index/signpost/internal/content/segment"
+	place "github.com/signpost-index/signpost/internal/replicas/placement"
+)
+
+// This file says whether a pool that has segments can do without an indexer.
+
+// needingSegments implements Needing. A publisher needs an indexer if its owners, or the replicas of any segment, would be too few without
+// it. Another indexer's promise counts only while that one works.
+func (t *tally) needingSegments(indexer peer.ID) []peer.ID {
+	pool := t.pool()
+	i := slices.IndexFunc(pool.Members, func(m place.Member) bool { return m.ID == indexer })
+	if i < 0 {
+		return nil // it has been given up as lost
+	}
+	reports := pool.Members[i].Reports
+	pool.Members = slices.Delete(pool.Members, i, i+1) // the quorum then asks only for the zones that remain
+	var needing []peer.ID
+	for p, own := range reports {
+		if isNeeded(pool, indexer, p, own) {
+			needing = append(needing, p)
+		}
+	}
+	slices.Sort(needing)
+	return needing
+}
+
+// isNeeded reports whether the other members would refuse to let an indexer drop all that it has of a publisher.
+func isNeeded(others *place.Pool, indexer, p peer.ID, own segment.Report) bool {
+	quorum := others.Quorum(p)
+	if len(own.Segments) == 0 { // nothing has been read yet, but somebody must keep trying
+		quorum = place.Quorum{Members: 1, Zones: 1}
+	}
+	withdrawn := segment.Report{Role: own.Role, Segments: make(map[segment.ID]segment.Holding, len(own.Segments))}
+	if own.Role == segment.Owner {
+		withdrawn.Role = segment.LeavingOwner
+	}
+	for id, h := range own.Segments {
+		h.IsLeaving = true
+		withdrawn.Segments[id] = h
+	}
+	approval := others.ApproveWith(quorum, indexer, p, withdrawn)
+	return approval.KeepLog || len(approval.Keep) > 0
+}

@@ -1,0 +1,56 @@
+package plan
+
+import (
+	"testing"
+
+	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/internal/content/segment"
+)
+
+// withSegment returns an indexer that has applied the 10 entries of the only segment of a publisher, and has that many of its items.
+func withSegment(id peer.ID, role segment.Role, items uint32) Indexer {
+	holding := segment.Holding{Applied: 10, Have: items, Needs: items, Items: items, Bytes: 100 * uint64(items)}
+	reported := admin.PublisherRole{Publisher: "p", Role: admin.RoleHolder, Mark: "head", Height: 10}
+	if role == segment.Owner {
+		reported.Role, holding.Live = admin.RoleOwner, 10
+	}
+	reported.Log = &admin.Log{Report: segment.Report{Role: role, Segments: map[segment.ID]segment.Holding{{Born: 1}: holding}}}
+	return Indexer{ID: id, Reachable: true, SegmentRoom: -1, Held: []Held{HeldOf(&reported, false)}}
+}
+
+func TestIndexerWithSegmentsIsNeeded(t *testing.T) {
+	owner := func(id peer.ID, items uint32) Indexer { return withSegment(id, segment.Owner, items) }
+	holder := withSegment("a", segment.Holder, 10)
+	for _, test := range []struct {
+		name                    string
+		indexers                []Indexer
+		toRemove, duringRestart bool
+	}{
+		{"one of two replicas", []Indexer{owner("a", 10), owner("b", 10)}, true, false},
+		{"the only complete replica", []Indexer{owner("a", 10), owner("b", 4), owner("c", 0)}, true, true},
+		{"the only holder", []Indexer{holder, owner("b", 0), owner("c", 0)}, true, true},
+		{"a surplus holder", []Indexer{holder, owner("b", 10), owner("c", 10)}, false, false},
+		{"a surplus owner", []Indexer{owner("a", 10), owner("b", 10), owner("c", 10)}, false, false},
+	} {
+		v := View{Indexers: test.indexers, Replication: 2, Segments: true}
+		if got := Needing(v, "a"); len(got) > 0 != test.toRemove {
+			t.Errorf("removing %s: got %q, want a refusal: %t", test.name, got, test.toRemove)
+		}
+		if got := RestartWait(v, "a", 1, 64); got.Publishers > 0 != test.duringRestart {
+			t.Errorf("restarting %s: got %+v, want a wait: %t", test.name, got, test.duringRestart)
+		}
+	}
+}
+
+func TestWorkloadOfADrain(t *testing.T) {
+	draining := withSegment("a", segment.Owner, 10)
+	draining.Draining = true
+	v := View{Indexers: []Indexer{draining, withSegment("b", segment.Owner, 4)}, Replication: 1, Segments: true}
+	got := Decide(v).Workload
+	want := admin.Transfer{Kind: admin.TransferCopy, Indexer: "b", From: "a", Publishers: 1, Publisher: "p", Segments: 1, Bytes: 600}
+	if len(got.Transfers) == 0 || got.Transfers[0] != want || got.Drains["a"].Bytes != 1000 {
+		t.Errorf("got %#v, want the copy %#v and a drain of 1000 bytes", got, want)
+	}
+}
