@@ -200,7 +200,7 @@ func (ix *Indexer) open() error {
 	ix.store = st
 	ix.damage.SetStore(st)
 	ix.jobs = maintenance.NewJobRunner(st, ix.damage, ix.log)
-	ix.meter = meter.New(ix.jobs.Context(), st)
+	ix.meter = meter.New(ix.jobs.Context(), st, ix.replicasOfSegments)
 	ix.checkpoints = ix.openCheckpoints()
 	ix.closers = append(ix.closers, st.Close, ix.checkpoints.Close, ix.jobs.Close)
 	if err := ix.openPolicy(); err != nil {

@@ -56,6 +56,14 @@ func (ix *Indexer) newMember() *replication.Member {
 	})
 }
 
+// replicasOfSegments returns the value of metering.Member.Replicas.
+func (ix *Indexer) replicasOfSegments() int {
+	if ix.member == nil {
+		return 0
+	}
+	return max(ix.poolMap.Replicas(), 1)
+}
+
 // peers returns the value of ingest.Config.Peers.
 func (ix *Indexer) peers() ingest.Peers {
 	if ix.member == nil {

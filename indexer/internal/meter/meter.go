@@ -43,10 +43,10 @@ type Meter struct {
 	awaited context.Context
 }
 
-// New returns a Meter for st. Counting stops when ctx ends.
-func New(ctx context.Context, st *store.Store) *Meter {
+// New returns a Meter for st. Counting stops when ctx ends. replicas returns the value of metering.Member.Replicas.
+func New(ctx context.Context, st *store.Store, replicas func() int) *Meter {
 	return &Meter{
-		count: func() (*metering.Member, error) { return count(ctx, st) },
+		count: func() (*metering.Member, error) { return count(ctx, st, replicas()) },
 		postings: func() uint64 {
 			counts, _ := st.Counts() // it fails only if the store is unusable, and so does a count then
 			return counts.Postings
@@ -133,7 +133,7 @@ func (m *Meter) ServeMember(w http.ResponseWriter, r *http.Request) {
 }
 
 // count computes the counts of a store.
-func count(ctx context.Context, st *store.Store) (*metering.Member, error) {
+func count(ctx context.Context, st *store.Store, replicas int) (*metering.Member, error) {
 	start := time.Now()
 	counts, multihashes, err := st.Bulk.Metering(ctx)
 	if err != nil {
@@ -143,7 +143,7 @@ func count(ctx context.Context, st *store.Store) (*metering.Member, error) {
 	if err != nil {
 		return nil, err
 	}
-	m := &metering.Member{Chains: make(map[string]metering.Chain, len(counts))}
+	m := &metering.Member{Chains: make(map[string]metering.Chain, len(counts)), Replicas: replicas}
 	m.MeasuredAt = start.UTC().Truncate(time.Second)
 	m.Totals.Active = metering.Total{Entries: multihashes, ValueBytes: uint64(stats.PostingsBytes)}
 	for id, n := range counts {

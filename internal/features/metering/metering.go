@@ -49,6 +49,8 @@ type Provider struct {
 type Member struct {
 	Report
 	Chains map[string]Chain // by provider
+	// Replicas is the pool's number of replicas if it has segments, and otherwise 0. The ranges of the chains then mean nothing.
+	Replicas int `json:",omitzero"`
 }
 
 // Chain identifies the publisher and the chain ranges from which an indexer has a provider's content.
@@ -127,7 +129,9 @@ func Merge(members []*Member) *Report {
 	merged := &Report{}
 	var stored Total // sums over all replicas
 	var storedMultihashes uint64
+	replicas := 0
 	for _, m := range members {
+		replicas = max(replicas, m.Replicas)
 		if merged.MeasuredAt.IsZero() || m.MeasuredAt.Before(merged.MeasuredAt) {
 			merged.MeasuredAt = m.MeasuredAt
 		}
@@ -146,7 +150,12 @@ func Merge(members []*Member) *Report {
 	var multihashes uint64
 	active := &merged.Totals.Active
 	for key, all := range shares {
-		one := oneReplica(all)
+		var one Provider
+		if replicas > 0 {
+			one = oneReplicaOfSegments(all, uint64(replicas))
+		} else {
+			one = oneReplica(all)
+		}
 		p := providers[key.provider]
 		p.ProviderID = key.provider
 		p.Protocols = offered[key.provider]
@@ -184,6 +193,18 @@ func oneReplica(shares []indexerCounts) Provider {
 	}
 	replicas := uint64(max(holdings.Copies(parts, admin.Range{}, 0, len(parts)), 1))
 	return Provider{Multihashes: sum.Multihashes / replicas, Slots: sum.Slots / replicas}
+}
+
+// oneReplicaOfSegments is like oneReplica, for a pool that has segments. Any indexer may have any part of the content. No indexer has
+// an item twice, so the result is at least the largest count, even while replicas are missing.
+func oneReplicaOfSegments(shares []indexerCounts, replicas uint64) Provider {
+	var largest, sum Provider
+	for _, s := range shares {
+		largest.Multihashes, largest.Slots = max(largest.Multihashes, s.Multihashes), max(largest.Slots, s.Slots)
+		sum.Multihashes += s.Multihashes
+		sum.Slots += s.Slots
+	}
+	return Provider{Multihashes: max(largest.Multihashes, sum.Multihashes/replicas), Slots: max(largest.Slots, sum.Slots/replicas)}
 }
 
 // scale returns n × part / whole, rounded, or 0 if whole is 0.
