@@ -341,12 +341,14 @@ e2e: tools ## run the process tests that the target processes omits: faults, bro
 # With segments, an indexer cannot copy from another one yet. These tests of package indexer need that.
 POOL_TESTS = ^Test(Backfill|Copy|Positions|RestoredIndexer|UnobtainableRange|NewChainDoesNotClaim|HandoffThroughTheAssigner)
 SINGLE_MACHINE_FIXTURES = ^(killed|snapshot|frozen|imported|relayed|serve)$$
+SEGMENT_POOL_TESTS = $(call tests-in,e2e/pool_segments_test.go)|^TestCommandsFindTheRightMember$$|^TestProviderIsDeletedAtAFormerOwner$$
 
 segments: export GOFLAGS += -tags=segments
-segments: ## test a single machine with the unreleased format that has segments
+segments: ## test the unreleased format that has segments: single machines, and a few pools
 	$(GO) vet ./store
 	$(UNIT) -parallel 8 -timeout 10m -short -skip '$(TIMED)$$|$(POOL_TESTS)' ./indexer ./ingest
 	@$(IN_WORKSPACE) $(TEST) $(E2E_FLAGS) -timeout 10m -parallel 6 -run '^TestKill|^TestFixturesOpen$$/./$(SINGLE_MACHINE_FIXTURES)' .
+	@$(IN_WORKSPACE) $(TEST) $(E2E_FLAGS) -timeout 10m -parallel 6 -run '$(SEGMENT_POOL_TESTS)' .
 
 # These two run the go command in a network namespace, where it cannot download anything.
 kubernetes: modules ## test the Helm chart in a real two-node cluster; requires root, and micromamba to install the cluster's programs

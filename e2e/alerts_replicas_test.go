@@ -6,11 +6,15 @@ import (
 	"testing"
 
 	"github.com/signpost-index/signpost/e2e/internal/harness"
+	"github.com/signpost-index/signpost/internal/cluster/protocol"
 )
 
 // TestAlertsWhenAReplicaStaysBehind gives each of two indexers a different branch of a chain, and then shuts the publisher down. The pool
 // cannot repair this difference, so the assigner must report that a replica is behind.
 func TestAlertsWhenAReplicaStaysBehind(t *testing.T) {
+	if protocol.Segments {
+		t.Skip("the replicas of two branches become the union of their logs, so none stays behind")
+	}
 	t.Parallel()
 	p := harness.StartPool(t, harness.WorkDir(t), 2, "--replication", "2", "--listen-metrics", harness.AnyPort)
 	o := &observed{t: t, dir: p.Dir, daemons: map[string]string{"assigner": p.Assigner.AwaitReady().Metrics}}

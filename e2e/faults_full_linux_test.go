@@ -150,23 +150,27 @@ func (s *fullStory) untilHandedOff(full *harness.Indexer) {
 // withdrawn publishes removals of content on both the frozen indexer and its successor, and checks that they take effect within a minute.
 func (s *fullStory) withdrawn(full, to *harness.Indexer) {
 	s.t.Helper()
-	parts, _, err := s.b.Parts(s.p.Indexers)
-	if err != nil {
-		s.t.Fatal(err)
-	}
 	gone := make(harness.Index)
-	done := map[*harness.Indexer]int{}
-	for _, p := range parts {
-		for n := p.From + 1; n <= p.To && done[p.On] < 3; n++ {
-			if a := &s.b.Ads[n]; len(a.Multihashes) > 0 && !a.Gone {
+	for _, ix := range []*harness.Indexer{full, to} {
+		done := 0
+		for n := 0; n < len(s.b.Ads) && done < 3; n++ {
+			a := s.b.Ads[n]
+			if len(a.Multihashes) == 0 || a.Gone {
+				continue
+			}
+			found, err := s.b.FoundOn(ix, a.Multihashes[:1])
+			if err != nil {
+				s.t.Fatal(err)
+			}
+			if found {
 				s.b.Withdraw(n)
-				gone.With("", s.b.Ads[n].Multihashes)
-				done[p.On]++
+				gone.With("", a.Multihashes)
+				done++
 			}
 		}
-	}
-	if done[full] == 0 || done[to] == 0 {
-		s.t.Fatalf("nothing to remove on one of the nodes: %s", harness.Describe(parts))
+		if done == 0 {
+			s.t.Fatalf("nothing to remove on %s", ix.Name)
+		}
 	}
 	began := time.Now()
 	s.b.Announce(s.p.Announce)

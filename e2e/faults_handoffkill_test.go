@@ -1,18 +1,23 @@
 package e2e
 
 import (
+	"cmp"
 	"fmt"
 	"math/rand/v2"
 	"net/http"
 	"net/url"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
 	"time"
 
+	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/assigner"
 	"github.com/signpost-index/signpost/e2e/internal/harness"
+	"github.com/signpost-index/signpost/internal/cluster/protocol"
+	"github.com/signpost-index/signpost/internal/content/segment"
 	"github.com/signpost-index/signpost/internal/testutil/seedtest"
 )
 
@@ -48,6 +53,15 @@ func TestKillAtAnyStepOfAHandoff(t *testing.T) {
 		{"source", "right after the request", false, "", 0},
 		{"target", "right after the takeover", false, takenLine, 0},
 	}
+	if protocol.Segments { // there, the target becomes an owner first, and the source then withdraws its log
+		kills = nil
+		for _, line := range []string{"", takenLine, closedLine} {
+			for _, victim := range []string{"source", "target"} {
+				kills = append(kills, handoffKill{victim: victim, when: cmp.Or(line, "right after the request"), line: line})
+			}
+		}
+		kills = slices.Insert(kills, 4, handoffKill{victim: "assigner", when: takenLine, line: takenLine})
+	}
 	seed := seedtest.Seed(t)
 	if harness.Soak() {
 		rng := rand.New(rand.NewPCG(seed, 2))
@@ -55,7 +69,7 @@ func TestKillAtAnyStepOfAHandoff(t *testing.T) {
 			k := handoffKill{when: "somewhen", after: time.Duration(rng.Int64N(int64(40 * time.Millisecond)))}
 			k.victim = []string{"assigner", "source", "target"}[rng.IntN(3)]
 			k.line = []string{"", closedLine, takenLine}[rng.IntN(3)]
-			k.stop = k.line != takenLine && rng.IntN(3) == 0
+			k.stop = !protocol.Segments && k.line != takenLine && rng.IntN(3) == 0
 			kills = append(kills, k)
 		}
 	}
@@ -119,10 +133,14 @@ func killAt(t *testing.T, p *harness.Pool, k handoffKill, b *harness.Ledger, sou
 		target.Hang()
 	}
 	moveInPool(t, p, b, source, target)
-	switch k.line {
-	case closedLine:
+	switch {
+	case protocol.Segments && k.line == closedLine:
+		awaitOwnership(t, source, b, false)
+	case protocol.Segments && k.line == takenLine:
+		awaitOwnership(t, target, b, true)
+	case k.line == closedLine:
 		processLogs(source.Process, closed, closedLine)
-	case takenLine:
+	case k.line == takenLine:
 		processLogs(target.Process, taken, takenLine)
 	}
 	<-time.After(k.after)
@@ -139,6 +157,18 @@ func killAt(t *testing.T, p *harness.Pool, k handoffKill, b *harness.Ledger, sou
 	case "target":
 		target.Restart()
 	}
+}
+
+// awaitOwnership waits until an indexer promises to keep the log of the ledger's publisher, or no longer does.
+func awaitOwnership(t *testing.T, ix *harness.Indexer, b *harness.Ledger, want bool) {
+	t.Helper()
+	owns := func(r admin.PublisherRole) bool { return r.Publisher == b.ID && r.Log.Role == segment.Owner }
+	harness.Eventually(t, "the role of "+ix.Name+" has changed", func() error {
+		if got := slices.ContainsFunc(ix.Roles(), owns); got != want {
+			return fmt.Errorf("it promises the log: %t, want %t", got, want)
+		}
+		return nil
+	})
 }
 
 // moveInPool asks the assigner to move the ledger's publisher.

@@ -71,7 +71,9 @@ func TestReindexRestoresContentLostInRepair(t *testing.T) {
 		}
 		return nil
 	})
-	reached := b.Gate.Close(b.Ads[0].CID.String())
+	// An indexer that has the advertisements in its log need not fetch them again, but every indexer needs their entries.
+	entries := b.Entries(b.Ads[0].Multihashes, 1000)[0]
+	reached := b.Gate.Close(entries.String())
 	cmd := harness.Spawn(t, dir, "reindex-1", "pool", "reindex", "--admin", p.Admin, "--then-mark-whole", "--reason", "damage")
 	b.Await(reached)
 	harness.Eventually(t, "the first one is at it", func() error { return tasksSay(t, p, p.Indexers[0].ID+"  running") })

@@ -1,6 +1,7 @@
 package harness
 
 import (
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"math/rand/v2"
@@ -20,6 +21,7 @@ import (
 
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/api/health"
+	"github.com/signpost-index/signpost/internal/cluster/protocol"
 )
 
 // AnyPort makes a daemon listen on a free port of the loopback interface.
@@ -40,9 +42,24 @@ type Indexer struct {
 func StartIndexer(t testing.TB, dir, name string, flags ...string) *Indexer {
 	t.Helper()
 	ix := &Indexer{Dir: filepath.Join(dir, name), Extra: flags}
+	if protocol.Segments && slices.Contains(flags, "--assigned-only") && !slices.Contains(flags, "--index-secret") {
+		shareIndexSecret(t, ix.Dir)
+	}
 	ix.Process = Spawn(t, dir, name, ix.Flags(FreeAddr(t), FreeAddr(t), FreeAddr(t))...)
 	ix.ReadyLine = ix.AwaitReady()
 	return ix
+}
+
+// shareIndexSecret gives a new data directory the same index secret as all others. Indexers with different secrets cannot copy segments.
+func shareIndexSecret(t testing.TB, dataDir string) {
+	t.Helper()
+	if _, err := os.Stat(dataDir); err == nil {
+		return
+	}
+	secret := sha256.Sum256([]byte("the index secret of test pools"))
+	if err := errors.Join(os.MkdirAll(dataDir, 0o700), os.WriteFile(filepath.Join(dataDir, "index-secret"), secret[:], 0o600)); err != nil {
+		t.Fatal(err)
+	}
 }
 
 // Flags returns the command line that runs the indexer on the given addresses.

@@ -14,6 +14,7 @@ import (
 	"github.com/multiformats/go-multihash"
 
 	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/internal/cluster/protocol"
 )
 
 // Ledger is a publisher that records what it has published, so that tests can check a pool against it. It is not safe for concurrent use.
@@ -237,6 +238,34 @@ func (b *Ledger) keepsToPieces(indexers []*Indexer) error {
 	return nil
 }
 
+func (b *Ledger) hasOneOwner(indexers []*Indexer) error {
+	_, owners, err := b.Parts(indexers)
+	if err == nil && len(owners) != 1 {
+		err = fmt.Errorf("%s has %d owners", b.ID, len(owners))
+	}
+	return err
+}
+
+// isStoredOnce returns an error unless exactly one indexer has each ad's content, and none has removed content.
+func (b *Ledger) isStoredOnce(indexers []*Indexer) error {
+	for n, a := range b.Ads {
+		var at []string
+		for _, ix := range indexers {
+			found, err := b.FoundOn(ix, b.few(a.Multihashes))
+			if err != nil {
+				return err
+			}
+			if found {
+				at = append(at, ix.Name)
+			}
+		}
+		if isLive := len(a.Multihashes) > 0 && !a.Gone; len(at) > 1 || isLive != (len(at) == 1) {
+			return fmt.Errorf("ad %d is on %q; removed: %t", n, at, a.Gone)
+		}
+	}
+	return nil
+}
+
 // FoundOn reports whether a direct lookup on the indexer finds any of the multihashes.
 func (b *Ledger) FoundOn(ix *Indexer, mhs []multihash.Multihash) (bool, error) {
 	for _, mh := range mhs {
@@ -248,14 +277,18 @@ func (b *Ledger) FoundOn(ix *Indexer, mhs []multihash.Multihash) (bool, error) {
 }
 
 // MustEnd waits until the pool has converged on what the ledgers have published: the frontend finds all content, each publisher
-// has one owner, and the ranges of each chain are contiguous.
+// has one owner, and the indexers have divided each chain without gaps or overlap.
 func (p *Pool) MustEnd(t testing.TB, ledgers ...*Ledger) {
 	t.Helper()
 	for _, b := range ledgers {
-		Eventually(t, "one owner, and pieces that join", func() error { return b.joined(p.Indexers) })
+		isJoined, isDivided := b.joined, b.keepsToPieces
+		if protocol.Segments {
+			isJoined, isDivided = b.hasOneOwner, b.isStoredOnce
+		}
+		Eventually(t, "one owner, and pieces that join", func() error { return isJoined(p.Indexers) })
 		Eventually(t, "the owner has caught up", func() error { return b.caughtUp(p.Indexers) })
 		Eventually(t, "everything is found through the frontend", func() error { return b.Want.Check(p.Frontend) })
-		Eventually(t, "each indexer has its pieces only", func() error { return b.keepsToPieces(p.Indexers) })
+		Eventually(t, "each indexer has its pieces only", func() error { return isDivided(p.Indexers) })
 	}
 }
 
