@@ -84,6 +84,7 @@ func (w *world) restorePool(interval time.Duration) {
 		m.image, err = simdisk.ReadImage(dir)
 		w.must(err)
 		m.restored, m.flags = time.Now(), serveFlags{}
+		m.flags.settings.AnyPublisher = w.shape.anyPublisher // a backup does not have this setting
 	}
 	time.Sleep(time.Second) // for the responses that are in flight
 	w.locked(func() { w.forgetReportsSince(w.backup.taken) })
