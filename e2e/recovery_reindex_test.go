@@ -12,12 +12,26 @@ import (
 	"github.com/signpost-index/signpost/e2e/internal/harness"
 )
 
-// losePostings stops an indexer, corrupts its postings (the stored index entries) on disk, and repairs the store. Afterwards, the
-// indexer lacks some postings and reports that loss.
-func losePostings(t *testing.T, ix *harness.Indexer) {
+// losePostings stops the indexers, corrupts their postings (the stored index entries) on disk, and repairs the stores. Afterwards, each
+// lacks some postings and reports that loss. All are damaged before the first starts again, so none can restore them from another.
+func losePostings(t *testing.T, indexers []*harness.Indexer) {
 	t.Helper()
-	harness.CommandOK(t, "store", "compact", "--admin", ix.Admin)
-	ix.Stop()
+	for _, ix := range indexers {
+		harness.CommandOK(t, "store", "compact", "--admin", ix.Admin)
+		ix.Stop()
+		corruptPostings(t, ix)
+	}
+	for _, ix := range indexers {
+		ix.Restart()
+		harness.CommandOK(t, "store", "repair", "--admin", ix.Admin)
+		if n, err := ix.API().Node(t.Context()); err != nil || n.LostShare == 0 {
+			t.Fatalf("%s has lost %v after a repair, %v", ix.Name, n.LostShare, err)
+		}
+	}
+}
+
+func corruptPostings(t *testing.T, ix *harness.Indexer) {
+	t.Helper()
 	files, err := filepath.Glob(filepath.Join(ix.Dir, "store", "postings", "buckets", "*.sst"))
 	if err != nil || len(files) == 0 {
 		t.Fatalf("no tables: %v", err)
@@ -38,11 +52,6 @@ func losePostings(t *testing.T, ix *harness.Indexer) {
 	if err := os.WriteFile(largest, b, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	ix.Restart()
-	harness.CommandOK(t, "store", "repair", "--admin", ix.Admin)
-	if n, err := ix.API().Node(t.Context()); err != nil || n.LostShare == 0 {
-		t.Fatalf("%s has lost %v after a repair, %v", ix.Name, n.LostShare, err)
-	}
 }
 
 // TestReindexRestoresContentLostInRepair reindexes a pool in which both indexers have lost postings. The indexers must be reindexed one at
@@ -58,9 +67,7 @@ func TestReindexRestoresContentLostInRepair(t *testing.T) {
 	}
 	b.Announce(p.Announce)
 	p.TwoCopies(t, []*harness.Ledger{b})
-	for _, ix := range p.Indexers {
-		losePostings(t, ix)
-	}
+	losePostings(t, p.Indexers)
 	if b.Want.Check(p.Indexers[0].Find) == nil {
 		t.Fatal("nothing is lost")
 	}

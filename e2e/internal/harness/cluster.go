@@ -43,7 +43,11 @@ func StartIndexer(t testing.TB, dir, name string, flags ...string) *Indexer {
 	t.Helper()
 	ix := &Indexer{Dir: filepath.Join(dir, name), Extra: flags}
 	if protocol.Segments && slices.Contains(flags, "--assigned-only") && !slices.Contains(flags, "--index-secret") {
-		shareIndexSecret(t, ix.Dir)
+		dataDir := ix.Dir
+		if i := slices.Index(flags, "--data"); i >= 0 {
+			dataDir = flags[i+1]
+		}
+		shareIndexSecret(t, dataDir)
 	}
 	ix.Process = Spawn(t, dir, name, ix.Flags(FreeAddr(t), FreeAddr(t), FreeAddr(t))...)
 	ix.ReadyLine = ix.AwaitReady()
