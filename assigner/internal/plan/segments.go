@@ -80,9 +80,14 @@ func (t *tally) pool() *place.Pool {
 		m := place.Member{
 			ID: e.ID, Zone: e.Zone, Room: e.roomForCopies(), IsDown: !e.Reachable, IsDraining: e.Draining, IsPaused: e.Frozen && !e.Full,
 			IsStandby: e.Standby, IsDamaged: e.Damaged, Reports: make(map[peer.ID]segment.Report, len(e.Held)),
+			Closed: make(map[peer.ID]bool),
 		}
 		for i := range e.Held {
-			m.Reports[e.Held[i].Publisher] = e.Held[i].report()
+			h := &e.Held[i]
+			m.Reports[h.Publisher] = h.report()
+			if h.isClosed() {
+				m.Closed[h.Publisher] = true
+			}
 		}
 		pool.Members = append(pool.Members, m)
 	}
@@ -99,6 +104,9 @@ func (h *Held) report() segment.Report {
 	}
 	return segment.Report{}
 }
+
+// isClosed reports whether the indexer keeps the log, but has stopped storing the publisher's content to make room for own publishers.
+func (h *Held) isClosed() bool { return h.Role == admin.RoleHolder && h.report().Role == segment.Owner }
 
 // roomForCopies returns the value of placement.Member.Room.
 func (ix *Indexer) roomForCopies() uint64 {
@@ -135,7 +143,10 @@ func (t *tally) decideSegments() Decision {
 		if t.v.Unread == 0 {
 			orders.addCensus(p)
 		}
-		if !slices.ContainsFunc(plan.Owners[p], func(id peer.ID) bool { return !t.indexer(id).Frozen }) {
+		stores := func(id peer.ID) bool {
+			return !t.indexer(id).Frozen && (!t.heldBy(t.indexer(id), p).isClosed() || t.Accepts(id, p))
+		}
+		if !slices.ContainsFunc(plan.Owners[p], stores) {
 			d.Homeless = append(d.Homeless, p)
 		}
 	}

@@ -150,8 +150,6 @@ func (m *Member) repairRole(publisher peer.ID) {
 		err = m.cfg.Store.Hold([]peer.ID{publisher})
 	case role == store.RoleOwner && (head.IsLeaving || !m.logs.Exists(publisher)):
 		err = m.logs.Own(publisher)
-	case role == store.RoleHolder && m.logs.Exists(publisher) && !head.IsHolder:
-		err = m.cfg.Store.Own([]peer.ID{publisher})[0]
 	}
 	var withdrawn []segment.ID
 	for _, s := range m.logs.Segments(publisher) {

@@ -229,7 +229,12 @@ func (m *Member) Own(publishers []peer.ID) []error {
 	}
 	errs := m.cfg.Store.Own(publishers)
 	for i, publisher := range publishers {
-		if errs[i] != nil || before[i] == store.RoleOwner {
+		if errs[i] != nil {
+			continue
+		}
+		if before[i] == store.RoleOwner { // it may have room for the publisher again; see role
+			m.renewWants(publisher)
+			m.ingester.DutyChanged(publisher)
 			continue
 		}
 		c := &chain{offer: offer{Publisher: publisher, IsEnded: true}}
@@ -279,12 +284,17 @@ func (m *Member) HasOtherOwner(publisher peer.ID) bool {
 	return false
 }
 
-// role returns the indexer's role for a publisher, or 0.
+// role returns the indexer's role for a publisher, or 0. An indexer that has stopped storing the content of one publisher, because the
+// rest of its space is for others, is a holder to the store. It still has the log, so here it is an owner without room.
 func (m *Member) role(publisher peer.ID) store.Role {
-	if a, ok := m.cfg.Store.Assignment(publisher); ok {
-		return a.Role
+	a, ok := m.cfg.Store.Assignment(publisher)
+	switch {
+	case !ok:
+		return 0
+	case a.Role == store.RoleHolder && m.logs.Exists(publisher) && !m.logs.Head(publisher).IsHolder:
+		return store.RoleOwner
 	}
-	return 0
+	return a.Role
 }
 
 // mayKeep returns the other members that may have a publisher according to the pool map.

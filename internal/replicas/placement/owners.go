@@ -18,7 +18,7 @@ func (pl *planner) planOwners(publisher peer.ID) (owners []*Member) {
 	}
 	hasLog := func(m *Member) bool { return m.Reports[publisher].Role != segment.Holder }
 	hasRoom := func(m *Member) bool {
-		return hasLog(m) && m.Room > 0 || m.accepts(logBytes) && pl.Policy.Accepts(m.ID, publisher)
+		return hasLog(m) && m.Room > 0 && !m.Closed[publisher] || m.accepts(logBytes) && pl.Policy.Accepts(m.ID, publisher)
 	}
 	candidates := pl.matching(func(m *Member) bool {
 		return !m.IsDraining && (hasLog(m) || hasRoom(m)) && pl.Policy.Allows(m.ID, publisher)
@@ -40,7 +40,7 @@ func (pl *planner) planOwners(publisher peer.ID) (owners []*Member) {
 
 	for _, m := range pl.matching(func(m *Member) bool { return !m.IsDown }) {
 		switch isChosen := slices.Contains(owners, m); {
-		case isChosen && !hasLog(m):
+		case isChosen && (!hasLog(m) || m.Closed[publisher] && hasRoom(m)):
 			pl.add(m, Step{Verb: Own, Publisher: publisher, Bytes: logBytes})
 			pl.Policy.Assign(m.ID, publisher)
 		case !isChosen && hasLog(m) && haveCaughtUp(q, owners, publisher, m.Reports[publisher]):

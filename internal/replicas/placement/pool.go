@@ -47,7 +47,9 @@ type Member struct {
 	IsStandby bool
 	// IsDamaged is true if the member may have lost postings. Its promises then justify no drop.
 	IsDamaged bool
-	Reports   map[peer.ID]segment.Report // by publisher
+	// Closed has the publishers whose log the member keeps, but for whose new content it has no room although it has room for others.
+	Closed  map[peer.ID]bool
+	Reports map[peer.ID]segment.Report // by publisher
 }
 
 // zone identifies a set of members that can fail together.
