@@ -12,18 +12,23 @@ import (
 // This file says whether a pool that has segments can do without an indexer.
 
 // needingSegments implements Needing. A publisher needs an indexer if its owners, or the replicas of any segment, would be too few without
-// it. Another indexer's promise counts only while that one works.
+// it. For a draining indexer, one other replica is enough, so that a pool can shrink to fewer machines than replicas. Another indexer's
+// promise counts only while that one works.
 func (t *tally) needingSegments(indexer peer.ID) []peer.ID {
 	pool := t.pool()
 	i := slices.IndexFunc(pool.Members, func(m place.Member) bool { return m.ID == indexer })
 	if i < 0 {
 		return nil // it has been given up as lost
 	}
-	reports := pool.Members[i].Reports
+	reports, isDraining := pool.Members[i].Reports, pool.Members[i].IsDraining
 	pool.Members = slices.Delete(pool.Members, i, i+1) // the quorum then asks only for the zones that remain
 	var needing []peer.ID
 	for p, own := range reports {
-		if isNeeded(pool, indexer, p, own) {
+		quorum := pool.Quorum(p)
+		if isDraining || len(own.Segments) == 0 { // if nothing has been read yet, somebody must still keep trying
+			quorum = place.Quorum{Members: 1, Zones: 1}
+		}
+		if isNeeded(pool, quorum, indexer, p, own) {
 			needing = append(needing, p)
 		}
 	}
@@ -32,11 +37,7 @@ func (t *tally) needingSegments(indexer peer.ID) []peer.ID {
 }
 
 // isNeeded reports whether the other members would refuse to let an indexer drop all that it has of a publisher.
-func isNeeded(others *place.Pool, indexer, p peer.ID, own segment.Report) bool {
-	quorum := others.Quorum(p)
-	if len(own.Segments) == 0 { // nothing has been read yet, but somebody must keep trying
-		quorum = place.Quorum{Members: 1, Zones: 1}
-	}
+func isNeeded(others *place.Pool, quorum place.Quorum, indexer, p peer.ID, own segment.Report) bool {
 	withdrawn := segment.Report{Role: own.Role, Segments: make(map[segment.ID]segment.Holding, len(own.Segments))}
 	if own.Role == segment.Owner {
 		withdrawn.Role = segment.LeavingOwner

@@ -23,6 +23,8 @@ func withSegment(id peer.ID, role segment.Role, items uint32) Indexer {
 func TestIndexerWithSegmentsIsNeeded(t *testing.T) {
 	owner := func(id peer.ID, items uint32) Indexer { return withSegment(id, segment.Owner, items) }
 	holder := withSegment("a", segment.Holder, 10)
+	draining := owner("a", 10)
+	draining.Draining = true
 	for _, test := range []struct {
 		name                    string
 		indexers                []Indexer
@@ -30,6 +32,8 @@ func TestIndexerWithSegmentsIsNeeded(t *testing.T) {
 	}{
 		{"one of two replicas", []Indexer{owner("a", 10), owner("b", 10)}, true, false},
 		{"the only complete replica", []Indexer{owner("a", 10), owner("b", 4), owner("c", 0)}, true, true},
+		{"a draining one of two replicas", []Indexer{draining, owner("b", 10)}, false, false},
+		{"a draining complete replica", []Indexer{draining, owner("b", 4)}, true, true},
 		{"the only holder", []Indexer{holder, owner("b", 0), owner("c", 0)}, true, true},
 		{"a surplus holder", []Indexer{holder, owner("b", 10), owner("c", 10)}, false, false},
 		{"a surplus owner", []Indexer{owner("a", 10), owner("b", 10), owner("c", 10)}, false, false},
@@ -52,5 +56,14 @@ func TestWorkloadOfADrain(t *testing.T) {
 	want := admin.Transfer{Kind: admin.TransferCopy, Indexer: "b", From: "a", Publishers: 1, Publisher: "p", Segments: 1, Bytes: 600}
 	if len(got.Transfers) == 0 || got.Transfers[0] != want || got.Drains["a"].Bytes != 1000 {
 		t.Errorf("got %#v, want the copy %#v and a drain of 1000 bytes", got, want)
+	}
+}
+
+func TestPinnedContentAsksForNoMachine(t *testing.T) {
+	pinned := withSegment("a", segment.Owner, 10)
+	pinned.Draining, pinned.Presets = true, []peer.ID{"p"}
+	v := View{Indexers: []Indexer{pinned, {ID: "b", Reachable: true, SegmentRoom: -1}}, Bound: []peer.ID{"p"}, Replication: 1, Segments: true}
+	if d := Decide(v); d.Unfilled.Publishers > 0 || d.Unfilled.Bytes > 0 || d.Stuck["a"] != 1 {
+		t.Errorf("got %+v without room and the stuck drains %v, want only a stuck drain", d.Unfilled, d.Stuck)
 	}
 }

@@ -151,7 +151,7 @@ func (t *tally) decideSegments() Decision {
 		}
 	}
 	d.Orders, d.Unplaced = orders.byIndexer(), len(d.Homeless)
-	d.Unfilled = Unfilled{Publishers: len(plan.Short), Bytes: int64(plan.Unplaced), OtherZones: slices.Sorted(maps.Keys(plan.KeptIn))}
+	d.Unfilled = t.unfilledOf(plan)
 	d.TakenZones = t.zonesOfCramped(pool, plan)
 	d.Workload = workloadOf(pool, plan.Steps)
 	d.Waits = t.waitsOfDrains(plan, d.Stuck)
@@ -159,6 +159,18 @@ func (t *tally) decideSegments() Decision {
 		d.Steps = append(d.Steps, Step{Kind: Assign, Publisher: move.Publisher, Indexer: move.Indexer, Why: move.Why})
 	}
 	return d
+}
+
+// unfilledOf returns the value of Decision.Unfilled. It omits pinned publishers, because another machine would not get them.
+func (t *tally) unfilledOf(plan place.Plan) Unfilled {
+	u := Unfilled{OtherZones: slices.Sorted(maps.Keys(plan.KeptIn))}
+	for i, p := range plan.Short {
+		if !t.pinned[p] {
+			u.Publishers++
+			u.Bytes += int64(plan.ShortBytes[i])
+		}
+	}
+	return u
 }
 
 // publishersToPlace returns the sorted publishers that are to have replicas. It adds the steps for those that never had an advertisement.

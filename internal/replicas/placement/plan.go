@@ -46,6 +46,8 @@ type Plan struct {
 	// publishers.
 	Unplaced uint64
 	Short    []peer.ID
+	// ShortBytes has the part of Unplaced for each element of Short.
+	ShortBytes []uint64
 	// KeptIn has the zones that have one of those segments already.
 	KeptIn map[string]bool
 }

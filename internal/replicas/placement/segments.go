@@ -64,6 +64,7 @@ func (pl *planner) planSegments(publisher peer.ID, owners []*Member) {
 	}
 	if pl.plan.Unplaced > unplaced {
 		pl.plan.Short = append(pl.plan.Short, publisher)
+		pl.plan.ShortBytes = append(pl.plan.ShortBytes, pl.plan.Unplaced-unplaced)
 	}
 }
 
