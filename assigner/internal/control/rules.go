@@ -73,7 +73,8 @@ func differingReaders(members []pool.Seen) (details []string) {
 	members = slices.DeleteFunc(slices.Clone(members), func(m pool.Seen) bool { return !m.Up || !m.Facts.Node.Compares })
 	mirrors := groupByRules(members, func(r *admin.Rules) string { return strconv.FormatBool(r.Reading.HasMirror) })
 	if len(mirrors) > 1 {
-		details = append(details, "the mirror misses the chains that are read on "+listHosts(mirrors["false"])+", where --mirror is not set")
+		without := listHosts(mirrors["false"])
+		details = append(details, "the mirror misses the chains that are read on "+without+", where --mirror is not set")
 	}
 	for _, quota := range []struct {
 		flag string

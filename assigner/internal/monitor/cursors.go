@@ -70,7 +70,8 @@ func (w *cursorWatch) update(members []pool.Seen, now time.Time) (behind []lagga
 		w.lags[key] = l
 		if now.Sub(l.since) >= behindAfter {
 			behind = append(behind, laggard{
-				publisher: publisher, indexer: m.ID(), host: m.Host(), entries: log.Behind(leader), stuck: now.Sub(l.changed) >= behindAfter,
+				publisher: publisher, indexer: m.ID(), host: m.Host(),
+				entries: log.Behind(leader), stuck: now.Sub(l.changed) >= behindAfter,
 			})
 		}
 	})

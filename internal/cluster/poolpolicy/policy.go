@@ -103,7 +103,7 @@ func Of(state poolstate.Set) *Policy {
 func (p *Policy) addRule(key, value string) bool {
 	kind, subject, _ := strings.Cut(key, " ")
 	prefix := kind + " "
-	if prefix != exceptPrefix && prefix != BlockPrefix && prefix != DelegatePrefix && prefix != UnselectedPrefix && prefix != ExpiredPrefix {
+	if !slices.Contains([]string{exceptPrefix, BlockPrefix, DelegatePrefix, UnselectedPrefix, ExpiredPrefix}, prefix) {
 		return false
 	}
 	id, err := userinput.StoredPeerID(subject)
