@@ -13,6 +13,7 @@ import (
 	"testing"
 
 	"github.com/signpost-index/signpost/e2e/internal/harness"
+	"github.com/signpost-index/signpost/internal/cluster/protocol"
 )
 
 // TestFixturesOpen starts the current binary on each fixture in fixturesDir. While no publisher is reachable, it must give the answers
@@ -38,7 +39,7 @@ func TestFixturesOpen(t *testing.T) {
 			f := openFixture(t, name, chains)
 			current := maps.Clone(f.Lookups)
 			maps.DeleteFunc(current, func(batch string, _ []string) bool { return slices.Contains(f.Stale, batch) })
-			f.awaitLookups("before the publishers return", current, f.Lookups)
+			f.awaitLookups("before the publishers return", current, f.withoutMissedRemovals(f.Lookups))
 			harness.Eventually(t, "the providers are the recorded ones", f.checkProviders)
 			harness.Eventually(t, "the advertisements have the recorded outcomes", f.checkOutcomes)
 			if f.Layout == layoutRelay {
@@ -112,6 +113,16 @@ func (f *openedFixture) awaitLookups(when string, before, want batchResults) {
 	}
 }
 
+// withoutMissedRemovals omits the batches whose removal one replica has missed, if the pool migrates to segments. Older stores have no record
+// of their removals, so the migration takes the union of the replicas, and only the publisher's chain can correct that.
+func (f *openedFixture) withoutMissedRemovals(lookups batchResults) batchResults {
+	lookups = maps.Clone(lookups)
+	maps.DeleteFunc(lookups, func(batch string, results []string) bool {
+		return protocol.Segments && len(results) == 0 && slices.Contains(f.Stale, batch)
+	})
+	return lookups
+}
+
 func (f *openedFixture) checkProviders() error {
 	if len(f.Providers) == 0 {
 		return nil
@@ -166,7 +177,7 @@ func (f *openedFixture) continueChains(blocks string) {
 	for _, c := range returned {
 		c.Announce(f.site.announce)
 	}
-	before := f.Lookups
+	before := f.withoutMissedRemovals(f.Lookups)
 	if f.Frozen {
 		before = f.Lookups.without(removed)
 		maps.DeleteFunc(before, func(batch string, results []string) bool { return !slices.Equal(results, want[batch]) })

@@ -2,6 +2,7 @@ package indexer
 
 import (
 	"context"
+	"errors"
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
@@ -36,6 +37,7 @@ func (ix *Indexer) newMember() *replication.Member {
 		Liveness:     ix.liveness,
 		Members:      ix.poolMap.Members,
 		MayKeep:      func(member, publisher peer.ID) bool { return ix.poolMap.View().MayKeep(member, publisher) },
+		Migrating:    ix.migratingMembers,
 		Replicas:     ix.poolMap.Replicas,
 		MayRead:      func(publisher peer.ID) bool { return ix.admitPoll(publisher) == nil },
 		IsDeleted:    func(provider peer.ID) bool { return ix.policy.Pool().Deletes(provider) },
@@ -62,6 +64,18 @@ func (ix *Indexer) replicasOfSegments() int {
 		return 0
 	}
 	return max(ix.poolMap.Replicas(), 1)
+}
+
+// migratingMembers implements replication.Config.Migrating. It prefers the machine's own list, because a restored indexer has no pool map.
+func (ix *Indexer) migratingMembers() (map[peer.ID]string, error) {
+	callbacks := ix.cfg.hooks
+	switch {
+	case callbacks.Members == nil:
+		return ix.poolMap.Members(), nil
+	case callbacks.AwaitsRestore != nil && callbacks.AwaitsRestore():
+		return callbacks.Members(), errors.New("some machines of the backup have not joined yet; restore them, or remove them from the pool")
+	}
+	return callbacks.Members(), nil
 }
 
 // peers returns the value of ingest.Config.Peers.

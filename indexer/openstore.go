@@ -27,6 +27,7 @@ func (ix *Indexer) openStore() (*store.Store, error) {
 		Processors:   ix.cfg.Processors,
 		ReserveBytes: ix.cfg.DiskReserveBytes,
 		Secret:       ix.cfg.IndexSecret,
+		PoolMember:   ix.cfg.AssignedOnly && len(ix.cfg.IndexSecret) > 0,
 		Logger:       ix.log,
 		Registerer:   ix.registry,
 	}
@@ -39,7 +40,7 @@ func (ix *Indexer) openStore() (*store.Store, error) {
 	}
 	st, err := ix.openOrReplace(cfg)
 	if errors.Is(err, store.ErrOtherSecret) && len(cfg.Secret) > 0 {
-		cfg.Secret = nil
+		cfg.Secret, cfg.PoolMember = nil, false
 		st, err = store.Open(cfg)
 	}
 	if errors.Is(err, store.ErrOtherSecret) {

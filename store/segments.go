@@ -4,6 +4,7 @@ import (
 	"errors"
 
 	"github.com/signpost-index/signpost/internal/content/facts"
+	"github.com/signpost-index/signpost/store/internal/convert"
 	"github.com/signpost-index/signpost/store/internal/engine"
 	"github.com/signpost-index/signpost/store/internal/factlog"
 	"github.com/signpost-index/signpost/store/internal/open"
@@ -54,5 +55,6 @@ func openSegments(cfg Config) (*Store, error) {
 	st := newStore(s)
 	st.Reader, st.bridge = reader, reports
 	st.Stream, st.Copies = transfer.NewStream(reader), transfer.New(reader.Logs)
+	st.Migration = convert.NewStore(reader.Logs)
 	return st, nil
 }

@@ -53,10 +53,11 @@ type Store struct {
 	// store does not accept, as if the quota were full.
 	PausesChains atomic.Pointer[func() bool]
 
-	// Reader, Stream and Copies are nil unless the store keeps a log of facts for each publisher; see segments.go and pool.go.
-	Reader *Reader
-	Stream *Stream
-	Copies *Copies
+	// These fields are nil unless the store keeps a log of facts for each publisher; see segments.go, pool.go and migration.go.
+	Reader    *Reader
+	Stream    *Stream
+	Copies    *Copies
+	Migration *Migration
 
 	state  *state.State
 	bridge *bridge.Bridge // nil if Reader is

@@ -179,7 +179,7 @@ func (t *tally) publishersToPlace(d *Decision) (publishers []peer.ID) {
 	slices.Sort(all)
 	for _, p := range slices.Compact(all) {
 		switch isNew := len(t.placements[p]) == 0; {
-		case t.isExempt(p):
+		case t.isExempt(p) || t.isUnnamed(p):
 		case isNew && (t.v.Unread > 0 || t.unprovenQuota == 0):
 			d.Homeless = append(d.Homeless, p)
 		case isNew:
@@ -194,6 +194,11 @@ func (t *tally) publishersToPlace(d *Decision) (publishers []peer.ID) {
 		}
 	}
 	return publishers
+}
+
+// isUnnamed reports whether a publisher is waiting for the migration of the pool. A plan would not know of some of its items.
+func (t *tally) isUnnamed(p peer.ID) bool {
+	return t.count(p, func(c placement) bool { return !c.on.Lost && c.report().IsUnnamed }) > 0
 }
 
 // mustReplaceOwner reports whether a publisher has no owner that stores its new content, but one that has stopped doing so.
@@ -253,7 +258,7 @@ func (t *tally) obstacle(p peer.ID, plan place.Plan, isShort bool) Reason {
 		return waitsDenied
 	case t.v.Unread > 0:
 		return WaitsUnread
-	case !isPlanned && t.busy[p]:
+	case !isPlanned && (t.busy[p] || t.isUnnamed(p)):
 		return waitsBusy
 	case len(owners) < t.Replicas(p) && !t.isStale(p):
 		return WaitsTarget
@@ -310,7 +315,7 @@ func (t *tally) accountOfSegments(p peer.ID) Account {
 		a.Bound = append(a.Bound, e.ID)
 	}
 	var plan place.Plan
-	if !t.isExempt(p) {
+	if !t.isExempt(p) && !t.isUnnamed(p) {
 		plan = t.pool().Plan([]peer.ID{p})
 	}
 	a.Waiting = t.obstacle(p, plan, len(plan.Short) > 0)

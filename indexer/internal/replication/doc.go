@@ -10,6 +10,7 @@
 //	consult.go  adopting, replacing and killing items according to what the other members have
 //	delete.go   deleting a provider whose items only holders have
 //	lost.go     deciding that the pool has a lost member's content again
+//	naming.go   agreeing on names for the items of an older format; namingcalls.go has the calls
 //	restore.go  fetching the postings that a damaged store has lost
 //
 // # The stream

@@ -51,6 +51,9 @@ func (m *Member) observe(publisher peer.ID, role store.Role) offer {
 	if role != store.RoleOwner || head.IsHolder {
 		return offer{Publisher: publisher, IsEnded: true}
 	}
+	if head.IsUnnamed {
+		return offer{Publisher: publisher, IsUnnamed: true, Addrs: m.cfg.Store.PublisherAddrs(publisher)}
+	}
 	activity, isWritable := m.ingester.Activity(publisher), !m.cfg.IsUnwritable()
 	return offer{
 		Publisher: publisher, Addrs: m.cfg.Store.PublisherAddrs(publisher), IsRestored: m.cfg.IsRestored(publisher),
@@ -76,7 +79,7 @@ func (m *Member) elect(publisher peer.ID) {
 	}
 	last := c.offer
 	wasFollowed := c.isFollowed
-	c.isFollowed = !next.IsEnded && m.decide(c, &next.Standing)
+	c.isFollowed = !next.IsEnded && !next.IsUnnamed && m.decide(c, &next.Standing)
 	isFollowed := c.isFollowed
 	c.offer = next
 	if role == 0 && last.IsEnded && !c.awaitsAdoption && c.notBefore.IsZero() {

@@ -286,7 +286,7 @@ func takeKeys(set map[peer.ID]bool, limit int) (publishers []peer.ID) {
 func (l *link) newWant(publisher peer.ID) (w want, ok bool) {
 	m := l.m
 	role := m.role(publisher)
-	if role == 0 || !m.logs.Exists(publisher) {
+	if role == 0 || !m.logs.Exists(publisher) || m.cfg.Store.Migration.IsUnnamed(publisher) {
 		return w, false
 	}
 	cursor := m.cursor(publisher, role)
@@ -294,7 +294,7 @@ func (l *link) newWant(publisher peer.ID) (w want, ok bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	log := l.logs[publisher]
-	if log == nil {
+	if log == nil || log.offer.IsUnnamed {
 		return w, false
 	}
 	if log.offer.Standing.Duty == placement.Follow && m.isCatchingUpWithReader(publisher) {
@@ -392,7 +392,7 @@ func (l *link) noteOffer(o offer) error {
 	switch log := l.logs[o.Publisher]; {
 	case o.IsEnded:
 		delete(l.logs, o.Publisher)
-	case log != nil:
+	case log != nil && log.offer.IsUnnamed == o.IsUnnamed:
 		log.offer, log.offered = o, time.Now()
 	case len(l.logs) == maxPublishers:
 		return errors.New("it offers too many logs")

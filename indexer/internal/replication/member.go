@@ -35,6 +35,8 @@ type Config struct {
 	// Members returns the find URLs of the pool's other indexers, and MayKeep whether one of them may have a publisher.
 	Members func() map[peer.ID]string
 	MayKeep func(member, publisher peer.ID) bool
+	// Migrating returns the find URLs of the other indexers that may have items of an older format, and an error if there are more.
+	Migrating func() (map[peer.ID]string, error)
 	// Replicas returns the pool's number of replicas, or 0 if that is unknown.
 	Replicas func() int
 	// MayRead reports whether the policy lets the indexer contact a publisher.
@@ -67,6 +69,7 @@ type Member struct {
 	// hasElected is true once the field chains has all publishers, so that the feeds can list them.
 	hasElected  atomic.Bool
 	hasResigned atomic.Bool
+	hasScanned  atomic.Bool // see store.Migration.Scan
 
 	// These channels wake the goroutines of Run.
 	electSoon, linkSoon, copySoon, dropSoon, consultSoon chan struct{}
@@ -137,6 +140,7 @@ func (m *Member) Run(ctx context.Context) error {
 	m.mu.Unlock()
 	wg.Go(func() { m.runElections(ctx) })
 	wg.Go(func() { m.watchStore(ctx) })
+	wg.Go(func() { m.runNaming(ctx) })
 	wg.Go(func() { m.copier.run(ctx) })
 	wg.Go(func() { (&dropper{m: m}).run(ctx) })
 	wg.Go(func() { (&consulter{m: m}).run(ctx) })

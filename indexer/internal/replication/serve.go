@@ -32,6 +32,7 @@ func (m *Member) Handler(ctx context.Context) http.Handler {
 	mux.HandleFunc("POST "+itemsPath, serveCall(func(ctx context.Context, r pageRequest) (any, error) {
 		return copies.Items(ctx, r.Segment, r.After)
 	}))
+	m.handleNaming(mux)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Cache-Control", "no-store")
 		if subtle.ConstantTimeCompare([]byte(r.Header.Get("Authorization")), []byte("Bearer "+m.cfg.Token)) != 1 {

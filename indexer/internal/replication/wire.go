@@ -85,6 +85,7 @@ type ownerMessage struct {
 type offer struct {
 	Publisher  peer.ID
 	IsEnded    bool
+	IsUnnamed  bool // the log is waiting for the names of its migrated items, and answers no wants
 	Standing   placement.Standing
 	OwnedFor   time.Duration // how long the sender has owned the log
 	IsRestored bool          // see Config.IsRestored

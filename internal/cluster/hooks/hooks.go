@@ -22,6 +22,8 @@ type Indexer struct {
 	// Members returns the find URLs of the pool's other indexers, with which a starting or stopping indexer compares its content. The
 	// default is the list that an assigner has last sent.
 	Members func() map[peer.ID]string
+	// AwaitsRestore reports whether the pool is being restored from a backup, and has further indexers that Members does not list yet.
+	AwaitsRestore func() bool
 	// Opened is called while the indexer opens. finder reads its store without applying the denylist, and allows reports whether the
 	// current policy allows a provider.
 	Opened func(finder find.Finder, allows func(peer.ID) bool)

@@ -24,6 +24,8 @@ type Report struct {
 	Open ID `json:",omitzero"`
 	// HasDuplicates is true if the log has several items of one advertisement.
 	HasDuplicates bool `json:",omitzero"`
+	// IsUnnamed is true if the member may also have items of an older format, which have no names yet and so are not listed.
+	IsUnnamed bool `json:",omitzero"`
 }
 
 // Holding is what a member has of one segment. Live and Needs may be too high, but are 0 if there are no such items.
@@ -69,14 +71,14 @@ func (r Report) Awaits(name Name) bool {
 	return name.Segment.Born > r.Forgotten && r.Segments[name.Segment].Applied < name.N
 }
 
-// HasItems reports whether the member has any item.
+// HasItems reports whether the member may have any item.
 func (r Report) HasItems() bool {
 	for _, h := range r.Segments {
 		if h.Needs > 0 {
 			return true
 		}
 	}
-	return false
+	return r.IsUnnamed
 }
 
 // Bytes returns the estimated size of the member's items.
@@ -101,7 +103,10 @@ func (r Report) Outline() uint64 {
 		id                                       ID
 		hasItems, isShort, isLeaving, isIncoming bool
 	}
-	sum := uint64(r.Role) + uint64(r.Forgotten)<<2
+	sum := uint64(r.Role) + uint64(r.Forgotten)<<3
+	if r.IsUnnamed {
+		sum += 1 << 2
+	}
 	for id, h := range r.Segments {
 		sum += maphash.Comparable(outlineSeed, outline{id, h.Needs > 0, h.Have < h.Live, h.IsLeaving, h.IsIncoming})
 	}

@@ -15,6 +15,9 @@ func Covers(responding []segment.Report, absent segment.Report) bool {
 
 // Replicas returns the number of replicas that other members promise of a member's live items, up to a limit.
 func Replicas(others []segment.Report, member segment.Report, limit int) int {
+	if member.IsUnnamed {
+		return 0
+	}
 	for id, holding := range member.Segments {
 		if needs := stillNeeded(others, id, holding.Needs); needs > 0 {
 			last := segment.Name{Segment: id, N: needs}
@@ -52,6 +55,9 @@ func Redundancy(responding, absent []segment.Report, limit int) int {
 	all := slices.Concat(responding, absent)
 	needed := make(segment.Lengths)
 	for _, r := range all {
+		if r.IsUnnamed {
+			limit = min(limit, 1) // nothing is known about the replicas of its items
+		}
 		for id, h := range r.Segments {
 			needed[id] = max(needed[id], h.Needs, h.Live)
 		}

@@ -105,6 +105,9 @@ func (d *Directory) awaited() map[string]string {
 	return addresses
 }
 
+// AwaitsRestore reports whether the pool is being restored from a backup, and some of its machines have not joined yet.
+func (d *Directory) AwaitsRestore() bool { return len(d.awaited()) > 0 }
+
 // placeholder returns the machine that stands for an awaited one with the given previous address.
 func placeholder(address string) Machine {
 	return Machine{Address: lost.UnrestoredAddress(address), Indexer: true}

@@ -103,6 +103,7 @@ func Open(cfg Config) (*Node, error) {
 			Announces:        role.hooks.Announces,
 			CaughtUp:         sync.OnceFunc(func() { close(n.caughtUp) }),
 			Members:          n.otherIndexers,
+			AwaitsRestore:    func() bool { return cfg.Member.Directory().AwaitsRestore() },
 			Opened:           n.indexerOpened,
 			Follows:          func() bool { return len(n.Follows()) > 0 },
 			ComponentFailure: role.recentFailure,

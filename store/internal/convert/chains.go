@@ -39,9 +39,10 @@ func (t *step) convertChain(k, _ []byte) error {
 	if err := t.SetRequests(publisher, rows.Requests{}); err != nil {
 		return err
 	}
-	if t.c.isPoolMember() && t.Publisher(publisher).Assignment.Role == rows.RoleHolder {
-		// That role would make the store refuse new content, although the planner may now choose it as the reader.
-		if err := t.Unassign(publisher); err != nil {
+	if old := t.Publisher(publisher).Assignment; t.c.isPoolMember() && old.Role == rows.RoleHolder {
+		// The store has a log, which the other members need. The planner makes it a holder again if the log has enough other owners.
+		owner := rows.Assignment{Publisher: publisher, Role: rows.RoleOwner, Time: old.Time}
+		if err := t.Assign(owner.WithRange(rows.Range{}, 0)); err != nil {
 			return err
 		}
 	}

@@ -30,8 +30,8 @@
 // # A pool
 //
 // If each member named its own items, equal replicas would look different, and the planner would copy all of them. The conversion of a
-// member (engine.Config.PoolMember) therefore lists its generations as rows.OldItem instead of writing Stored entries, and deletes its
-// role as a holder. The store then opens and answers lookups, but its logs accept no changes until the indexers have made these calls:
+// member (engine.Config.PoolMember) therefore lists its generations as rows.OldItem instead of writing Stored entries, and makes a holder
+// an owner. The store then opens and answers lookups, but its logs accept no changes until the indexers have made these calls:
 //
 //  1. Each indexer calls [Store.Scan] after every start. It computes a digest of each item's postings (scan.go).
 //  2. Each indexer reports [Store.Unnamed]. While a responding member lists a publisher, nobody plans for it, reads its chain or adopts its

@@ -68,6 +68,12 @@ func FindFormat(cfg Config) (exists bool, err error) {
 	return true, nil
 }
 
+// HasFormatBelow reports whether a directory has a store that Open supports, in a format below the given one.
+func HasFormatBelow(fsys vfs.FS, dir string, format int) bool {
+	number, err := readFormat(fsys, dir)
+	return err == nil && OldestFormat <= number && number < format
+}
+
 // CheckFormat returns ErrNewerFormat or ErrOldFormat if Open does not support the given format number.
 func CheckFormat(number int) error {
 	switch {

@@ -12,7 +12,7 @@ import (
 func (c *Store) Report(publisher peer.ID) (report segment.Report, err error) {
 	err = c.viewDurable(publisher, func(t *Tx) {
 		report = segment.Report{Role: roleOf(&t.Head), Forgotten: t.Head.Voided(), Segments: make(map[segment.ID]segment.Holding)}
-		report.HasDuplicates = t.hasDuplicates()
+		report.HasDuplicates, report.IsUnnamed = t.hasDuplicates(), t.Head.IsUnnamed
 		for _, s := range t.liveSegments() {
 			if holding := holdingOf(s); holding != (segment.Holding{}) {
 				report.Segments[s.ID] = holding
