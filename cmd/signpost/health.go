@@ -273,7 +273,7 @@ func (d *daemon) fetchHealth(ctx context.Context, hc *http.Client, token string)
 		return
 	}
 	if d.isWaitingToJoin() {
-		d.Error = startingPrefix + waitingToJoin
+		d.Error = startingPrefix + membership.WaitingToJoin
 		return
 	}
 	if d.Role == "serve" {

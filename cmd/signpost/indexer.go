@@ -268,6 +268,9 @@ func runIndexer(s *service) error {
 	}
 	cfg.Find, cfg.Ingest, cfg.Admin = s.listen(flagListenFind), s.listen(flagListenIngest), s.listen(flagListenAdmin)
 	cfg.Metrics, cfg.Relay = s.listen(flagMetrics), s.listen(flagListenRelay)
+	if err := s.awaitUpgradeOfPool(cfg); err != nil {
+		return err
+	}
 	ix, ready, err := s.openIndexer(cfg)
 	if err != nil {
 		return err

@@ -150,10 +150,13 @@ func (s *service) join(cfg membership.Config) (_ *membership.Member, err error) 
 		s.closeAfter(cfg.Listener)
 		s.warnIfLoopback(flagListenPool, cfg.Listener.Addr())
 	}
-	cfg.Waiting = s.startup.noteWaitingToJoin
-	defer s.startup.isJoining.Store(false)
+	cfg.Waiting = s.startup.noteWaiting
+	defer s.startup.noteWaiting("")
 	defer time.AfterFunc(joinPatience, s.notifySystemd).Stop()
 	member, err := membership.Open(c.Context, cfg)
+	if errors.Is(err, membership.ErrAwaitsUpgrade) {
+		return nil, errStoppedWaiting
+	}
 	if err != nil {
 		return nil, explainRemoval(err)
 	}

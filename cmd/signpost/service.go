@@ -86,7 +86,10 @@ func asService(serve func(*service) error) cli.ActionFunc {
 		if s.tls, err = openTLS(c, s.log); err != nil {
 			return err
 		}
-		return serve(s)
+		if err := serve(s); !errors.Is(err, errStoppedWaiting) {
+			return err
+		}
+		return nil
 	}
 }
 

@@ -19,6 +19,7 @@ import (
 	"github.com/signpost-index/signpost/internal/base/text"
 	"github.com/signpost-index/signpost/internal/base/userinput"
 	"github.com/signpost-index/signpost/internal/base/wait"
+	"github.com/signpost-index/signpost/internal/cluster/upgradegate"
 	"github.com/signpost-index/signpost/internal/network/httpheader"
 	"github.com/signpost-index/signpost/internal/network/standin"
 	"github.com/signpost-index/signpost/internal/serve/membership"
@@ -32,19 +33,22 @@ const (
 
 	// startingPrefix begins the response of a starting daemon. The response is public, so it names no other machine.
 	startingPrefix = "the daemon is starting: "
-	waitingToJoin  = "it is waiting to join its pool; its log says which machine in --" + flagJoin + " it waits for"
 )
 
 // startup responds with 503 on a daemon's listeners until their servers run. The zero value is ready for use.
 type startup struct {
 	ports     map[string]*standin.Listener // by flag
-	isJoining atomic.Bool
-	impatient []context.CancelFunc // each ends the startPatience of one port
+	cause     atomic.Pointer[string]       // why the daemon waits for other machines; nil or empty if it does not
+	gate      atomic.Pointer[http.Handler] // serves upgradegate.Path on the admin port; may be nil
+	impatient []context.CancelFunc         // each ends the startPatience of one port
 }
 
-// noteWaitingToJoin makes the listeners respond immediately, because the daemon may wait indefinitely.
-func (st *startup) noteWaitingToJoin() {
-	st.isJoining.Store(true)
+// noteWaiting makes the listeners respond immediately with a cause, because the daemon may wait indefinitely. "" ends the wait.
+func (st *startup) noteWaiting(cause string) {
+	st.cause.Store(&cause)
+	if cause == "" {
+		return
+	}
 	for _, respond := range st.impatient {
 		respond()
 	}
@@ -66,10 +70,22 @@ func (st *startup) ServeHTTP(w http.ResponseWriter, _ *http.Request) {
 	w.Header().Set("Retry-After", "1")
 	w.Header().Set(httpheader.ErrorKind, httpheader.KindStarting)
 	state := "it is not ready yet; see its log"
-	if st.isJoining.Load() {
-		state = waitingToJoin
+	if cause := st.cause.Load(); cause != nil && *cause != "" {
+		state = *cause
 	}
 	api.Error(w, http.StatusServiceUnavailable, startingPrefix+state)
+}
+
+// handler returns the handler for the port of a flag.
+func (st *startup) handler(flag string) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if gate := st.gate.Load(); gate != nil && flag == flagListenAdmin && r.URL.Path == upgradegate.Path {
+			w.Header().Set("Connection", "close")
+			(*gate).ServeHTTP(w, r)
+			return
+		}
+		st.ServeHTTP(w, r)
+	})
 }
 
 // withStandIn returns the listener for the server of a port. Until that server runs, s.startup responds there.
@@ -84,7 +100,8 @@ func (s *service) withStandIn(flag string, ln *net.TCPListener) net.Listener {
 	var server sync.WaitGroup
 	server.Go(func() {
 		wait.For(patient, startPatience)
-		_ = api.Serve(running, s.tls.Listen(port.StandIn(), false), &s.startup, s.log) // the real server reports a failure of the port
+		ln := s.tls.Listen(port.StandIn(), flag == flagListenAdmin)
+		_ = api.Serve(running, ln, s.startup.handler(flag), s.log) // the real server reports a failure of the port
 	})
 	s.closers = append(s.closers, func() error {
 		stop()
@@ -146,7 +163,7 @@ func openMember(c *cli.Context, dir string) (*membership.Client, error) {
 			if c.Command.Name == "health" {
 				code = exitUnknown
 			}
-			return nil, cli.Exit(fmt.Sprintf("--%s %s: %s%s", flagData, text.Name(dir), startingPrefix, waitingToJoin), code)
+			return nil, cli.Exit(fmt.Sprintf("--%s %s: %s%s", flagData, text.Name(dir), startingPrefix, membership.WaitingToJoin), code)
 		}
 	}
 	return nil, cli.Exit(fmt.Errorf("--%s %s: %w", flagData, text.Name(dir), err), exitMisused)

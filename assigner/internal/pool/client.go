@@ -11,6 +11,7 @@ import (
 	"github.com/signpost-index/signpost/internal/cluster/fetch"
 	"github.com/signpost-index/signpost/internal/cluster/poolstate"
 	"github.com/signpost-index/signpost/internal/cluster/roleops"
+	"github.com/signpost-index/signpost/internal/cluster/upgradegate"
 	"github.com/signpost-index/signpost/internal/replicas/branch"
 )
 
@@ -32,6 +33,7 @@ type httpClient struct {
 	*admin.Client
 	branch.Witness
 	poolstate.Keeper
+	upgradegate.Member
 	find   *find.Client
 	server *fetch.Server // the admin API
 }
@@ -52,7 +54,7 @@ func Connect(m admin.PoolMember, hc *http.Client, token string) (Client, error) 
 	}
 	server.Refused, server.Silent = admin.ReadError, admin.ErrUnavailable
 	ingest, err := fetch.At(m.Ingest, hc, "") // use the ingest API, because a firewall may block the find API
-	return httpClient{a, branch.Client{Server: ingest}, poolstate.Client{Server: server}, f, server}, err
+	return httpClient{a, branch.Client{Server: ingest}, poolstate.Client{Server: server}, upgradegate.Client{Server: server}, f, server}, err
 }
 
 // The pool finds these optional interfaces with type assertions.

@@ -156,7 +156,7 @@ func (reg *Registry) snapshot(n *Member, now time.Time) Seen {
 	s.Missing = !n.isDuplicate() && (!s.Up || s.Resting || n.crashes.Looping(now) || n.unwritable())
 	switch {
 	case n.poll.err != nil:
-		s.Error = n.poll.err.Error()
+		s.Error, s.Starting = n.poll.err.Error(), isStarting(n.poll.err)
 		if s.State == StateRefusing {
 			s.Denial = denialOf(n.poll.err)
 		}

@@ -26,7 +26,9 @@ func (p *Pool) Run(ctx context.Context) {
 	wg.Go(func() { p.MapWriter.run(ctx) })
 	wg.Go(func() { p.Marks.run(ctx) })
 	wg.Go(func() { p.Planner.runSurveys(ctx) })
-	if !protocol.Segments {
+	if protocol.Segments {
+		wg.Go(func() { p.openGates(ctx) })
+	} else {
 		wg.Go(func() { p.Planner.reclaimRanges(ctx) })
 	}
 	wg.Go(func() { p.Planner.useOwnShares(ctx) })

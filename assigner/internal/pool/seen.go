@@ -14,13 +14,14 @@ import (
 // Seen is an immutable snapshot of a member.
 type Seen struct {
 	admin.PoolMember
-	At      time.Time
-	Client  Client
-	Facts   *Facts // the member's last known state; nil if nothing is known
-	State   State
-	Up      bool // the last poll succeeded
-	FromMap bool // Facts came from a pool map, not from a poll
-	Joining bool // it has never been polled successfully, and may still be starting
+	At       time.Time
+	Client   Client
+	Facts    *Facts // the member's last known state; nil if nothing is known
+	State    State
+	Up       bool // the last poll succeeded
+	FromMap  bool // Facts came from a pool map, not from a poll
+	Joining  bool // it has never been polled successfully, and may still be starting
+	Starting bool // its process responds, but is not ready yet
 	// Awaited is true while the pool is waiting to learn the member's state. It is always false while Expected is set.
 	Awaited bool
 	New     bool // frontends may not know the member yet

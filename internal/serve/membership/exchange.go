@@ -51,6 +51,8 @@ type response struct {
 	MayFound    bool          `json:",omitzero"`  // the server has found itself in its Config.Join
 	Restored    bool          `json:",omitzero"`  // its data is from a snapshot; set only with MayFound
 	Reached     bool          `json:",omitzero"`  // the answer to request.Probe
+	// AwaitsUpgrade is true while the server waits for the other machines to get its release.
+	AwaitsUpgrade bool `json:",omitzero"`
 }
 
 // silence is the time since any machine is known to have reached another.
@@ -111,7 +113,11 @@ func (m *Member) serveMembers(w http.ResponseWriter, r *http.Request) {
 		api.Error(w, http.StatusBadRequest, err.Error())
 		return
 	}
-	if req.WantSecret && m.listedAddress() == "" {
+	caller, _ := identityOf(r.TLS)
+	if r.Header.Get(protocol.Header) == protocol.Number {
+		m.upgrade.note(caller)
+	}
+	if req.WantSecret && (m.listedAddress() == "" || m.upgrade.isWaiting()) {
 		api.Error(w, http.StatusServiceUnavailable, "this machine has not joined the pool yet")
 		return
 	}
@@ -130,11 +136,12 @@ func (m *Member) serveMembers(w http.ResponseWriter, r *http.Request) {
 		_ = m.persist() // Run tries again, and logs the error
 	}
 	d := m.Directory()
-	if caller, _ := identityOf(r.TLS); caller != m.id && r.Host == m.listedAddress() {
+	if caller != m.id && r.Host == m.listedAddress() {
 		m.lastReached.Store(new(time.Now()))
 	}
 	resp := response{
 		ID: m.id, Process: m.process, Silence: m.contacts.silence(d.Assigners), Index: m.fingerprint(), MayFound: m.mayFound.Load(),
+		AwaitsUpgrade: m.upgrade.isWaiting(),
 	}
 	if probed, ok := d.Machine(req.Probe); ok {
 		there, _ := m.exchangeWithin(r.Context(), exchangeTimeout, probed.Address, request{})

@@ -36,6 +36,8 @@ type state struct {
 	// Pool and Public are the address of the pool port and the base URL for lookups, for commands that run on this machine.
 	Pool   string
 	Public string `json:",omitempty"`
+	// Protocol is the protocol number with which the machine has last run; see upgrade.go. It is empty before number 2.
+	Protocol string `json:",omitempty"`
 }
 
 // readState returns the saved state and its directory. The directory is nil if the machine is not a member.
@@ -134,8 +136,9 @@ func (m *Member) save() error {
 		return nil
 	}
 	d := m.Directory()
-	current := state{Directory: d.entries, Pool: localAddress(m.cfg.Listener), Public: m.cfg.PublicURL}
-	if m.saved.Directory.Digest() != d.digest || m.saved.Pool != current.Pool || m.saved.Public != current.Public {
+	current := state{Directory: d.entries, Pool: localAddress(m.cfg.Listener), Public: m.cfg.PublicURL, Protocol: savedProtocol()}
+	hasChanged := m.saved.Pool != current.Pool || m.saved.Public != current.Public || m.saved.Protocol != current.Protocol
+	if hasChanged || m.saved.Directory.Digest() != d.digest {
 		if err := durable.ReplaceJSON(filepath.Join(m.cfg.Dir, stateFile), current); err != nil {
 			return err
 		}

@@ -23,6 +23,9 @@ const (
 	joinRetry  = 500 * time.Millisecond
 )
 
+// WaitingToJoin is the argument of Config.Waiting while a machine has not joined its pool.
+const WaitingToJoin = "it is waiting to join its pool; its log says which machine in --join it waits for"
+
 // join gets the directory and the index secret from a member, and checks that this machine can be added. If the machines in
 // Config.Join have no pool yet, this one may found it instead.
 func (m *Member) join(ctx context.Context) error {
@@ -57,7 +60,7 @@ func (m *Member) join(ctx context.Context) error {
 		if err != nil && err.Error() != logged {
 			logged = err.Error()
 			if m.cfg.Waiting != nil {
-				m.cfg.Waiting()
+				m.cfg.Waiting(WaitingToJoin)
 			}
 			m.cfg.Log.Warn("cannot join the pool yet; retrying", "err", m.blameLoopback(ctx, err))
 		}

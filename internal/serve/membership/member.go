@@ -49,8 +49,8 @@ type Config struct {
 	Settings          map[string]json.RawMessage // the settings that this machine gives to the pool
 	// LostAfter is how long no machine must have reached an assigner before another takes its role.
 	LostAfter time.Duration
-	// Waiting is called by Open whenever it logs why it cannot join yet. It may be nil.
-	Waiting func()
+	// Waiting is called by Open whenever it logs why it cannot go on yet, with a text that may be public. It may be nil.
+	Waiting func(cause string)
 	Log     *slog.Logger
 }
 
@@ -67,6 +67,7 @@ type Member struct {
 	adminToken  string
 	audit       atomic.Pointer[admin.Audit]
 	contacts    contacts
+	upgrade     upgradeWait
 	registered  chan struct{}    // see Registered
 	expected    chan expectation // has an expectation that was received, and not examined yet
 

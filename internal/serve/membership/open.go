@@ -12,6 +12,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/crypto"
 
 	"github.com/signpost-index/signpost/internal/base/wait"
+	"github.com/signpost-index/signpost/internal/cluster/protocol"
 )
 
 // ErrRemoved means that an operator has removed this machine from its pool.
@@ -30,8 +31,14 @@ func Open(ctx context.Context, cfg Config) (_ *Member, err error) {
 	}
 	m.saved = files.saved
 	m.secret.Store(&files.secret)
+	m.upgrade.setWaiting(files.isMember && cfg.Listener != nil && protocol.Segments && files.saved.Protocol != protocol.Number)
 	if cfg.Listener != nil {
 		m.serve(ctx)
+	}
+	if m.upgrade.isWaiting() {
+		if err := m.awaitUpgrade(ctx); err != nil {
+			return nil, errors.Join(err, m.Close())
+		}
 	}
 	switch {
 	case files.isMember:

@@ -66,7 +66,7 @@ func (m *Member) serve(ctx context.Context) {
 	}
 	ln := tls.NewListener(fastpath.RawListener(m.cfg.Listener), config)
 	stopped := make(chan error, 1)
-	go func() { stopped <- api.Serve(ctx, ln, m.membersOnly(h), m.cfg.Log) }()
+	go func() { stopped <- api.Serve(ctx, ln, m.membersOnly(m.unlessAwaitingUpgrade(h)), m.cfg.Log) }()
 	m.stopServing = sync.OnceValue(func() error {
 		cancel()
 		return <-stopped
