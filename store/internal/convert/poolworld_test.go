@@ -281,6 +281,7 @@ func (p *pool) followAll() {
 		for _, n := range p.members() {
 			for _, owner := range p.members() {
 				n.report()
+				owner.must(owner.s.Sync()) // it sends only what is durable
 				have := n.reader.Logs.Lengths(publisher)
 				entries := must(owner.reader.Logs.EntriesBeyond(publisher, have, 1+p.rng.IntN(50)))
 				if len(entries) > 0 && slices.Contains(n.reader.Logs.Publishers(), publisher) {
