@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"context"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -29,4 +30,20 @@ func NeedsConversion(dir string) bool {
 // NameMigrated names the migrated items of a publisher at the given members. After an error, any member can call it again.
 func NameMigrated(ctx context.Context, publisher peer.ID, members []MigratingMember) error {
 	return convert.Name(ctx, publisher, members)
+}
+
+// Adopt is like Inventory.Adopt. If the store has logs, and a.Relayed is set, it also makes the relayed records items of those.
+func (s *Store) Adopt(ctx context.Context, a Adoption) (adopted []peer.ID, err error) {
+	if adopted, err = s.Inventory.Adopt(ctx, a); err != nil || s.Reader == nil || !a.Relayed {
+		return adopted, err
+	}
+	providers, err := s.Inventory.RelayedProviders(ctx, a.Allowed)
+	for _, provider := range providers {
+		publisher, failure := convert.AdoptRelayed(ctx, s.Reader, provider, a)
+		if publisher != "" {
+			adopted = append(adopted, publisher)
+		}
+		err = cmp.Or(err, failure)
+	}
+	return adopted, err
 }

@@ -48,6 +48,7 @@ type Reconciler struct {
 	store    store.Inventory
 	pooled   bool // the indexer is a member of a pool
 	adoption store.Adoption
+	adoptAll func(context.Context, store.Adoption) ([]peer.ID, error)
 	log      *slog.Logger
 
 	wake       chan struct{} // capacity 1
@@ -74,6 +75,7 @@ func Open(cfg Config) *Reconciler {
 		store:    cfg.Store.Inventory,
 		pooled:   cfg.AssignedOnly,
 		adoption: store.Adoption{Allowed: cfg.Allowed, Relayed: cfg.AdoptRelayed, NamePart: branch.NamePart},
+		adoptAll: cfg.Store.Adopt,
 		log:      cfg.Log,
 		wake:     make(chan struct{}, 1),
 		changes:  cfg.Store.ChangeLog,
@@ -130,7 +132,7 @@ func (r *Reconciler) Run(ctx context.Context) error {
 func (r *Reconciler) adopt(ctx context.Context) error {
 	adoption := r.adoption
 	adoption.Time = time.Now()
-	adopted, err := r.store.Adopt(ctx, adoption)
+	adopted, err := r.adoptAll(ctx, adoption)
 	if err == nil && len(adopted) > 0 {
 		r.log.Info("took on unassigned publishers whose content is already "+
 			"in the store", "publishers", len(adopted), "elapsed", time.Since(adoption.Time))

@@ -27,7 +27,7 @@ func (t *step) convertChain(k, _ []byte) error {
 		hasEntry := !log.Head.Ledgers.Checkpoint(t.c.progress.Ledger).IsZero()
 		if at.Ad.Defined() && !hasEntry { // its ledger row is missing, or belongs to another publisher
 			log.Write(facts.Entry{
-				Op: facts.Inherited, Ad: t.c.adID(at.Ad), Outcome: facts.Unknown, Position: t.c.position(at.Pos),
+				Op: facts.Inherited, Ad: adID(t.State, at.Ad), Outcome: facts.Unknown, Position: t.c.position(at.Pos),
 				EndsWalk: at.Pos <= plan.Floor, IsCheckpoint: true,
 			})
 		}

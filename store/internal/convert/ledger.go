@@ -10,6 +10,7 @@ import (
 	"github.com/signpost-index/signpost/store/internal/engine"
 	"github.com/signpost-index/signpost/store/internal/factlog"
 	"github.com/signpost-index/signpost/store/internal/rows"
+	"github.com/signpost-index/signpost/store/internal/state"
 )
 
 var outcomes = map[rows.Verdict]facts.Outcome{
@@ -35,7 +36,7 @@ func (t *step) convertLedgerRow(k, v []byte) error {
 	plan, id := t.c.plans[publisher], idOfLedgerKey(k)
 	e := facts.Entry{
 		Op: facts.Inherited, Ad: id, Reason: w.Reason, StoredAt: timeOf(w.Time), Position: t.c.position(w.Pos),
-		EndsWalk: w.Pos <= plan.Floor, IsCheckpoint: w.Pos == plan.Checkpoint.Pos && id == t.c.adID(plan.Checkpoint.Ad),
+		EndsWalk: w.Pos <= plan.Floor, IsCheckpoint: w.Pos == plan.Checkpoint.Pos && id == adID(t.State, plan.Checkpoint.Ad),
 	}
 	if e.Outcome, err = t.outcomeOf(publisher, id, w); err != nil {
 		return err
@@ -63,7 +64,7 @@ func (t *step) outcomeOf(publisher peer.ID, id facts.AdID, w rows.Ledger) (facts
 			return false, nil
 		}
 		row, _, err := engine.GetRow(t.Batch, rows.PeerPosKey(prefix, publisher, w.Pos), rows.Decode[rows.PendingAd])
-		return t.c.adID(row.Ad) == id, err
+		return adID(t.State, row.Ad) == id, err
 	}
 	if isQueued, err := isListed(rows.PrefixAgain); err != nil || isQueued {
 		return facts.Pending, err
@@ -83,9 +84,9 @@ func (t *step) outcomeOf(publisher peer.ID, id facts.AdID, w rows.Ledger) (facts
 func idOfLedgerKey(key []byte) facts.AdID { return facts.AdID(key[1 : 1+facts.HashBytes]) }
 
 // adID is like rows.KeySecret.AdID, but also understands the CIDs that old stores use to stand for a ledger key.
-func (c *converter) adID(ad cid.Cid) facts.AdID {
+func adID(s *state.State, ad cid.Cid) facts.AdID {
 	if !ad.Defined() {
 		return facts.AdID{}
 	}
-	return idOfLedgerKey(c.s.KeySecret.LedgerKey(ad))
+	return idOfLedgerKey(s.KeySecret.LedgerKey(ad))
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/signpost-index/signpost/store/internal/engine"
 	"github.com/signpost-index/signpost/store/internal/factlog"
 	"github.com/signpost-index/signpost/store/internal/rows"
+	"github.com/signpost-index/signpost/store/internal/state"
 )
 
 // convertProvider registers a provider in the log of its last publisher. A provider that has only registered itself has none.
@@ -20,7 +21,7 @@ func (t *step) convertProvider(k, v []byte) error {
 	if err := errors.Join(keyErr, err); err != nil || w.Last.Publisher == "" {
 		return err
 	}
-	e := t.registration(w.Last.Publisher, provider, &w)
+	e := registration(t.State, t.c.progress.Ledger, w.Last.Publisher, provider, &w)
 	t.write(w.Last.Publisher, func(log *factlog.Tx) { log.Write(e) })
 	return nil
 }
@@ -42,7 +43,7 @@ func (t *step) shareProvider(publisher, provider peer.ID) error {
 	}
 	t.write(publisher, func(log *factlog.Tx) {
 		if log.Registration(provider) == nil {
-			log.Write(t.registration(publisher, provider, w))
+			log.Write(registration(t.State, t.c.progress.Ledger, publisher, provider, w))
 			t.overwritten = append(t.overwritten, provider)
 		}
 	})
@@ -58,13 +59,13 @@ func (t *step) restoreProviders() (err error) {
 }
 
 // registration returns the Registered entry of a provider for a publisher's log. Values from other publishers have no origin in it.
-func (t *step) registration(publisher, provider peer.ID, w *rows.Provider) facts.Entry {
+func registration(s *state.State, ledger rows.LedgerID, publisher, provider peer.ID, w *rows.Provider) facts.Entry {
 	p := &facts.Provider{ID: provider, LastAd: w.LastAd, LastAdTime: timeOf(w.LastAdTime), Addrs: w.Addrs}
 	if w.Last.Publisher == publisher {
-		p.Last = facts.Origin{Ad: t.c.adID(w.LastAd), Position: t.c.position(w.Last.Pos)}
+		p.Last = facts.Origin{Ad: adID(s, w.LastAd), Position: ledger.Position(w.Last.Pos)}
 	}
 	if w.AddrsFrom.Publisher == publisher {
-		p.AddrsFrom.Position = t.c.position(w.AddrsFrom.Pos)
+		p.AddrsFrom.Position = ledger.Position(w.AddrsFrom.Pos)
 	}
 	return facts.Entry{Op: facts.Registered, Provider: p}
 }

@@ -38,7 +38,7 @@ const (
 // works on a frozen store. The assignments are durable when Adopt returns.
 func (c Store) Adopt(ctx context.Context, a exchange.Adoption) (adopted []peer.ID, err error) {
 	err = c.s.Administer("adopt publishers", func() error {
-		if a.Relayed && !c.s.Config.Segments { // relayed records stay outside the logs
+		if a.Relayed && !c.s.Config.Segments { // see convert.AdoptRelayed
 			if adopted, err = c.adoptRelayed(ctx, a); err != nil {
 				return err
 			}
@@ -148,15 +148,20 @@ func markOffChain(t *state.Tx, id peer.ID, a exchange.Adoption) error {
 	return nil
 }
 
-// adoptRelayed converts the relayed records (see store.Store.Relay) of all allowed providers into ordinary records, and
-// returns the publishers of those records.
-func (c Store) adoptRelayed(ctx context.Context, a exchange.Adoption) (adopted []peer.ID, err error) {
-	var providers []peer.ID
+// RelayedProviders returns the providers that have relayed records, and that allowed accepts.
+func (c Store) RelayedProviders(ctx context.Context, allowed func(peer.ID) bool) (providers []peer.ID, err error) {
 	err = c.eachProvider(ctx, math.MaxInt, func(provider, _ peer.ID, relayed bool) {
-		if relayed && a.Allowed(provider) {
+		if relayed && allowed(provider) {
 			providers = append(providers, provider)
 		}
 	})
+	return providers, err
+}
+
+// adoptRelayed converts the relayed records (see store.Store.Relay) of all allowed providers into ordinary records, and
+// returns the publishers of those records.
+func (c Store) adoptRelayed(ctx context.Context, a exchange.Adoption) (adopted []peer.ID, err error) {
+	providers, err := c.RelayedProviders(ctx, a.Allowed)
 	if err != nil {
 		return nil, err
 	}
@@ -198,7 +203,7 @@ func (c Store) convert(ctx context.Context, provider peer.ID, a exchange.Adoptio
 			break
 		}
 		_, err = c.s.Update(func(t *state.Tx) (err error) {
-			next, err = records.ConvertRelayed(t, provider, publisher, next, batchSize)
+			next, err = records.ConvertRelayed(t, provider, publisher, next, batchSize, func(rows.Record) {})
 			return err
 		})
 	}

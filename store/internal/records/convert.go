@@ -29,8 +29,10 @@ func RegisterRelayed(t *state.Tx, provider peer.ID) (publisher peer.ID, err erro
 
 // ConvertRelayed turns up to limit relayed records of a provider into ordinary records of a publisher. The records keep
 // their IDs, so no posting is rewritten. resumeKey is nil in the first call. The caller then repeats the call with the
-// returned key, until the returned key is nil.
-func ConvertRelayed(t *state.Tx, provider, publisher peer.ID, resumeKey []byte, limit int) (next []byte, err error) {
+// returned key, until the returned key is nil. adopted is called with each record that stays.
+func ConvertRelayed(
+	t *state.Tx, provider, publisher peer.ID, resumeKey []byte, limit int, adopted func(rows.Record),
+) (next []byte, err error) {
 	number, err := t.ProviderNumber(rows.Relayed(provider))
 	if err != nil || number == 0 {
 		return nil, err
@@ -50,7 +52,7 @@ func ConvertRelayed(t *state.Tx, provider, publisher peer.ID, resumeKey []byte, 
 		if err != nil {
 			return err
 		}
-		return errors.Join(convertRecord(t, id, provider, publisher), t.Delete(key))
+		return errors.Join(convertRecord(t, id, provider, publisher, adopted), t.Delete(key))
 	})
 	return next, err
 }
@@ -58,7 +60,7 @@ func ConvertRelayed(t *state.Tx, provider, publisher peer.ID, resumeKey []byte, 
 // convertRecord turns one record that Relay has stored into an ordinary record. If advertisements have already written
 // or removed the same context, they take precedence, and the record is deleted instead. The caller must delete the old
 // row that maps the context to this record.
-func convertRecord(t *state.Tx, id uint64, provider, publisher peer.ID) error {
+func convertRecord(t *state.Tx, id uint64, provider, publisher peer.ID, adopted func(rows.Record)) error {
 	rec, ok, err := recordOf(t, id)
 	if err != nil || !ok {
 		return err
@@ -81,5 +83,9 @@ func convertRecord(t *state.Tx, id uint64, provider, publisher peer.ID) error {
 	rec.Register = rows.Register{Publisher: publisher, Pos: convertedPos}
 	t.ChangeProgress(publisher).Multihashes += rec.Own.Postings
 	contextKey := t.State.KeySecret.RecordIDKey(rec.Provider, rec.ContextID)
-	return errors.Join(t.Set(contextKey, binary.AppendUvarint(nil, id)), writeRecord(t, id, rec))
+	if err := errors.Join(t.Set(contextKey, binary.AppendUvarint(nil, id)), writeRecord(t, id, rec)); err != nil {
+		return err
+	}
+	adopted(rec)
+	return nil
 }
