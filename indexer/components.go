@@ -301,6 +301,7 @@ func (ix *Indexer) newOperator() *maintenance.Operator {
 		Zone:           ix.cfg.Zone,
 		Version:        ix.cfg.Version,
 		Started:        ix.since,
+		SecretID:       ix.secretID(),
 		DiskQuotaBytes: ix.cfg.DiskQuotaBytes,
 		Store:          ix.store,
 		Policy:         ix.policy,

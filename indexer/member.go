@@ -10,11 +10,24 @@ import (
 	"github.com/signpost-index/signpost/indexer/internal/replication"
 	"github.com/signpost-index/signpost/ingest"
 	"github.com/signpost-index/signpost/internal/cluster/httpclients"
+	"github.com/signpost-index/signpost/internal/cluster/roleops"
+	"github.com/signpost-index/signpost/store"
 )
 
 // hasSegments reports whether the indexer is a member of a pool that replicates segments.
 func (ix *Indexer) hasSegments() bool {
 	return ix.store.Reader != nil && ix.cfg.AssignedOnly && len(ix.cfg.IndexSecret) > 0
+}
+
+// secretID returns the value of admin.NodeStatus.SecretID.
+func (ix *Indexer) secretID() string {
+	switch {
+	case ix.hasSegments():
+		return store.SecretID(ix.cfg.IndexSecret)
+	case ix.store.Reader != nil && ix.cfg.AssignedOnly:
+		return roleops.NoSecret
+	}
+	return ""
 }
 
 const (
@@ -76,6 +89,17 @@ func (ix *Indexer) migratingMembers() (map[peer.ID]string, error) {
 		return callbacks.Members(), errors.New("some machines of the backup have not joined yet; restore them, or remove them from the pool")
 	}
 	return callbacks.Members(), nil
+}
+
+// rankInPool returns the values of store.Config.PoolRank and PoolSize.
+func (ix *Indexer) rankInPool() (rank, size int) {
+	others, _ := ix.migratingMembers() // the random part of a ledger ID covers unknown members
+	for id := range others {
+		if id < ix.id {
+			rank++
+		}
+	}
+	return rank, len(others) + 1
 }
 
 // peers returns the value of ingest.Config.Peers.

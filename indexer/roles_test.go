@@ -106,6 +106,7 @@ func (n *node) wantRole(want admin.PublisherRole) {
 	got := roles.Publishers[0]
 	got.Since, got.LastError, got.Multihashes, got.MultihashesPerSecond, got.IndexSeconds = time.Time{}, "", 0, 0, 0
 	got.Layout = nil // it depends on LastError, and the tests of the store check it
+	got.Log = nil    // it has random names
 	if diff := cmp.Diff(want, got); diff != "" {
 		n.t.Errorf("role (-want +got):\n%s", diff)
 	}

@@ -151,7 +151,7 @@ func (t *tally) improve(best *move, source, dest *participant, allowReturn bool)
 
 // mayMove reports whether dest can take a publisher over from source.
 func (t *tally) mayMove(o owned, source, dest *participant) bool {
-	if !o.movable || dest.Plain || dest.incoming[o.publisher] {
+	if !o.movable || dest.Plain || dest.isForeign || dest.incoming[o.publisher] {
 		return false
 	}
 	return t.canAccept(dest.entry, o.publisher) && t.staysSpread(o.publisher, source.entry, dest.entry)
@@ -259,7 +259,7 @@ func (s *participant) needsBalancing() bool {
 // movable reports whether the given indexer can hand off publisher p to balance load. It returns false if p needs any
 // other step.
 func (t *tally) movable(p peer.ID, from *entry) bool {
-	cannotHandOff := from.Plain || from.refused[p]
+	cannotHandOff := from.Plain || from.refused[p] || t.count(p, func(c placement) bool { return c.on.isForeign }) > 0
 	if cannotHandOff || t.isExempt(p) || t.isStale(p) {
 		return false
 	}

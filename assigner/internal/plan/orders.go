@@ -37,7 +37,7 @@ func (b *orderBook) order(indexer, p peer.ID) *roleops.Order {
 	if order == nil {
 		order = &roleops.Order{Publisher: p, Quorum: b.pool.Quorum(p)}
 		for _, c := range b.t.placements[p] {
-			if c.on.ID != indexer && c.on.Reachable && !c.on.Lost {
+			if c.on.ID != indexer && c.on.Reachable && !c.on.Lost && !c.on.isForeign {
 				order.Others = append(order.Others, c.on.ID)
 			}
 		}
@@ -63,7 +63,7 @@ func (b *orderBook) add(s place.Step) {
 // addCensus orders a census from the reader of a publisher's chain, if it may have anything to adopt, replace or kill.
 func (b *orderBook) addCensus(p peer.ID) {
 	for _, c := range b.t.placements[p] {
-		if c.log == nil || c.log.Duty != place.Read || !c.on.Reachable {
+		if c.log == nil || c.log.Duty != place.Read || !c.on.Reachable || c.on.isForeign {
 			continue
 		}
 		lost := b.missedMembers(p, c.log.Report)

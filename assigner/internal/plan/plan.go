@@ -125,6 +125,8 @@ type Indexer struct {
 	// Plain is true for an indexer without Signpost's roles API, such as storetheindex. Such an indexer cannot execute
 	// Close or Backfill steps. A Release only makes it stop syncing the publisher.
 	Plain bool
+	// SecretID is the same as in admin.NodeStatus. It is empty if the indexer has not reported it.
+	SecretID string
 	// Held has one entry for each publisher that the indexer owns, or for which it keeps older content.
 	Held []Held
 	// Expected lists the publishers that the indexer will own when the steps in progress finish.

@@ -16,7 +16,10 @@ import (
 )
 
 // Replicas implements placement.Policy.
-func (t *tally) Replicas(p peer.ID) int {
+func (t *tally) Replicas(p peer.ID) int { return max(t.wantedOwners(p)-t.foreignOwners[p], 1) }
+
+// wantedOwners returns the number of owners that a publisher should have, including foreign ones.
+func (t *tally) wantedOwners(p peer.ID) int {
 	if n := len(t.pinnedTo[p]); n > 0 {
 		return min(t.desiredReplicas(p), n)
 	}
@@ -74,7 +77,7 @@ func (t *tally) count(p peer.ID, match func(placement) bool) (n int) {
 func (t *tally) pool() *place.Pool {
 	pool := &place.Pool{Policy: t, StaysPut: t.v.StaysPut}
 	for _, e := range t.indexers {
-		if e.Lost {
+		if e.Lost || e.isForeign {
 			continue
 		}
 		m := place.Member{
@@ -123,7 +126,8 @@ func (ix *Indexer) roomForCopies() uint64 {
 // decideSegments implements Decide.
 func (t *tally) decideSegments() Decision {
 	d := Decision{Publishers: len(t.placements), Stuck: make(map[peer.ID]int), Steps: t.forgetExpired()}
-	publishers := t.publishersToPlace(&d)
+	foreignSteps, publishers := t.planForeign(t.publishersToPlace(&d))
+	d.Steps = append(d.Steps, foreignSteps...)
 	pool := t.pool()
 	plan := pool.Plan(publishers)
 
@@ -146,7 +150,7 @@ func (t *tally) decideSegments() Decision {
 		stores := func(id peer.ID) bool {
 			return !t.indexer(id).Frozen && (!t.heldBy(t.indexer(id), p).isClosed() || t.Accepts(id, p))
 		}
-		if !slices.ContainsFunc(plan.Owners[p], stores) {
+		if t.foreignOwners[p] == 0 && !slices.ContainsFunc(plan.Owners[p], stores) {
 			d.Homeless = append(d.Homeless, p)
 		}
 	}
@@ -222,7 +226,7 @@ func (t *tally) reasonToOwn(p peer.ID) Reason {
 			return ReasonPinned
 		}
 	}
-	if t.count(p, t.owns) >= t.Replicas(p) {
+	if t.count(p, t.owns) >= t.wantedOwners(p) {
 		return ReasonZone
 	}
 	return ReasonCopies
@@ -260,7 +264,7 @@ func (t *tally) obstacle(p peer.ID, plan place.Plan, isShort bool) Reason {
 		return WaitsUnread
 	case !isPlanned && (t.busy[p] || t.isUnnamed(p)):
 		return waitsBusy
-	case len(owners) < t.Replicas(p) && !t.isStale(p):
+	case len(owners)+t.foreignOwners[p] < t.wantedOwners(p) && !t.isStale(p):
 		return WaitsTarget
 	case isShort:
 		return WaitsRoom
@@ -316,7 +320,8 @@ func (t *tally) accountOfSegments(p peer.ID) Account {
 	}
 	var plan place.Plan
 	if !t.isExempt(p) && !t.isUnnamed(p) {
-		plan = t.pool().Plan([]peer.ID{p})
+		_, copied := t.planForeign([]peer.ID{p})
+		plan = t.pool().Plan(copied)
 	}
 	a.Waiting = t.obstacle(p, plan, len(plan.Short) > 0)
 	if a.Waiting == "" && len(plan.Cramped) > 0 {

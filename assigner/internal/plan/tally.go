@@ -38,6 +38,9 @@ type tally struct {
 	unprovenQuota int
 	// mean is the mean load of the active publishers. It is assumed for publishers whose load is unknown.
 	mean float64
+	// hasForeign is true if any indexer is foreign. foreignOwners has the number of each publisher's owners that those provide.
+	hasForeign    bool
+	foreignOwners map[peer.ID]int
 }
 
 // entry is an Indexer with its lists converted to sets, and with its computed load.
@@ -45,6 +48,7 @@ type entry struct {
 	Indexer
 	presets, refused, spent map[peer.ID]bool
 	domain                  holdings.Domain
+	isForeign               bool // see foreign.go
 
 	weight     float64 // relative capacity for load; about 1 for an average indexer
 	load       int64   // total load of its publishers, including planned ones; see loadUnit
@@ -130,6 +134,7 @@ func newTally(v View) *tally {
 		}
 	}
 	t.hasFullZone = slices.ContainsFunc(t.indexers, t.isInFullZone)
+	t.markForeign()
 	t.setUnprovenQuota()
 	t.weigh()
 	return t

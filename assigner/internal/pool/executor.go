@@ -58,7 +58,7 @@ func (ex *Executor) enqueue(steps []plan.Step, now time.Time) (moves int) {
 		if k := dispatched[s.Publisher]; k != 0 && !(plan.Gives(k) && plan.Gives(s.Kind)) {
 			continue
 		}
-		single := n.facts.Plain || s.Kind == plan.Handoff && from.facts.Plain
+		single := n.facts.Plain || s.Kind == plan.Handoff && (from.facts.Plain || protocol.Segments)
 		g := group{s.Kind, s.Indexer, s.From, plan.FillOf(s) != nil, s.Why == plan.ReasonExpired}
 		t := open[g]
 		if t == nil || single || len(t.Steps) == admin.MaxBatch {
@@ -88,7 +88,7 @@ func newCall(s plan.Step, previousOwner *Member) *call {
 	c := &call{Kind: s.Kind}
 	if s.Kind == plan.Handoff {
 		c.Handoff = admin.Handoff{FrozenID: s.From, FrozenURL: previousOwner.listed().Find}
-		if !previousOwner.facts.Plain {
+		if !previousOwner.facts.Plain && !protocol.Segments { // a frozen owner of a log stays one, as under storetheindex's assigner
 			c.From = previousOwner.indexer
 		}
 	}

@@ -174,6 +174,7 @@ func (n *Member) view(now time.Time, grace time.Duration) plan.Indexer {
 		Lost:        n.lost(now, grace),
 		IsGone:      n.lostDisk,
 		Plain:       f.Plain,
+		SecretID:    f.Node.SecretID,
 		Preferred:   f.Preferred,
 		Presets:     n.Preset,
 		Spent:       slices.Collect(maps.Keys(n.steps.spent)),

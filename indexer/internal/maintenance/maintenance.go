@@ -41,6 +41,7 @@ type Config struct {
 	Zone           string
 	Version        string
 	Started        time.Time
+	SecretID       string // see admin.NodeStatus
 	DiskQuotaBytes int64
 	Store          *store.Store
 	Policy         *policy.Keeper

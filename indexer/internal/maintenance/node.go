@@ -31,6 +31,7 @@ func (o *Operator) Node(ctx context.Context) (admin.NodeStatus, error) {
 	if o.cfg.Member != nil {
 		s.Copies, s.Finished, s.SegmentRoom = o.cfg.Member.Copies(), o.cfg.Member.Finished(), o.cfg.Member.Room()
 	}
+	s.SecretID = o.cfg.SecretID
 	s.Following = o.cfg.Follower.Status()
 	s.Publishers, s.PendingAds = st.Inventory.Counts()
 	s.LostShare, s.Unwritable = st.Condition().LostShare, o.cfg.Replica.Unwritable()

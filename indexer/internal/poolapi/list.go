@@ -95,6 +95,9 @@ func (k *Keeper) roleOf(st store.RoleState) admin.PublisherRole {
 	if role.Mark == "" && role.Pending == 0 && role.Gaps == 0 {
 		k.addUnfetched(&role)
 	}
+	if k.cfg.Member == nil && k.cfg.Store.Reader != nil {
+		k.addUnsharedLog(&role)
+	}
 	if role.Log != nil {
 		return role
 	}

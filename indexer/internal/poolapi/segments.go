@@ -10,6 +10,8 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/indexer/internal/apiform"
 	"github.com/signpost-index/signpost/internal/cluster/roleops"
+	"github.com/signpost-index/signpost/internal/content/segment"
+	"github.com/signpost-index/signpost/internal/replicas/placement"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -54,4 +56,11 @@ func (k *Keeper) coverageOfLog(st store.RoleState) *admin.CoveredPublisher {
 		Unreachable: k.cfg.Liveness.IsFailing(st.Publisher), Hidden: k.cfg.Liveness.IsInactive(st.Publisher),
 		Releasing: k.notice.isNamed(st.Publisher),
 	}
+}
+
+// addUnsharedLog adds the report of a member that has no index secret. No other member has its names, so none can stand in for it.
+func (k *Keeper) addUnsharedLog(role *admin.PublisherRole) {
+	report, err := k.cfg.Store.Reader.Logs.Report(role.Publisher)
+	report.Role = segment.Owner // even if nothing has been read yet
+	role.Log, role.Unsure = &admin.Log{Report: report, Duty: placement.Read}, role.Unsure || err != nil
 }

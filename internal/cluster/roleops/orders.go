@@ -75,3 +75,6 @@ type Remains struct {
 	// Failing has fingerprints of a few advertisements that the member has failed to fetch. A reader need not wait for those.
 	Failing []uint64 `json:",omitempty"`
 }
+
+// NoSecret is the value of admin.NodeStatus.SecretID at a pool member that has no index secret, and so cannot copy segments.
+const NoSecret = "none"
