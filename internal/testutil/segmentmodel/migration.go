@@ -18,7 +18,8 @@ import (
 //  4. The floor applies only while the conversion accounts for all content below it; see floorOf.
 //  5. A conversion is written at the time of the last write, so a later expiry, Reset or description overrides it.
 //  6. If several stores have the same record, the item is that of the store with the highest checkpoint. The others may have missed a
-//     removal, after which the same multihashes were added again.
+//     removal, after which the same multihashes were added again. A record above its checkpoint is not matched if its context has
+//     others, because a real store forgets the spans that tell which of them contains an addition.
 //  7. A store's ledger is omitted if a preceding store has the same checkpoint and floor, and preceding stores have all of its records.
 
 // Outcome is what an old store has done with an advertisement.
@@ -112,7 +113,7 @@ func Convert(stores []OldStore, machines []*Machine) {
 		var unmatched []Record
 		for _, r := range store.Records {
 			j := slices.IndexFunc(matches, func(m match) bool { return m.source.Context == r.Context && m.source.Digest == r.Digest })
-			if j < 0 {
+			if j < 0 || store.isUnmatchable(r) {
 				unmatched = append(unmatched, r)
 			} else {
 				matches[j].holders |= 1 << i
@@ -162,6 +163,12 @@ func furthestFirst(stores []OldStore) (order []int) {
 		slices.SortStableFunc(order, func(i, j int) int { return cmp.Compare(height(j), height(i)) })
 	}
 	return order
+}
+
+// isUnmatchable reports whether a record is above the checkpoint, in a context that has several.
+func (s OldStore) isUnmatchable(r Record) bool {
+	hasOthers := slices.ContainsFunc(s.Records, func(other Record) bool { return other.Context == r.Context && other != r })
+	return hasOthers && r.Last > s.Ledger[s.Checkpoint].Local
 }
 
 // isLevelWith reports whether two stores have the same checkpoint and the same floor.

@@ -168,10 +168,16 @@ func (c *converter) start(ctx context.Context) error {
 	}
 	c.progress = rows.Conversion{LastWrite: found.lastWrite, Salt: rand.Uint64()}
 	if c.s.Config.PoolMember {
-		c.progress.Ledger = 1 + rand.N(rows.MaxLedgerID)
+		c.progress.Ledger = newLedgerID(c.s.Config.PoolRank, c.s.Config.PoolSize)
 	}
 	_, err = c.s.Update(func(t *state.Tx) error { return saveProgress(t, c.progress) })
 	return err
+}
+
+// newLedgerID returns a random ID whose remainder is a member's rank. The random part separates it from the IDs of late stores.
+func newLedgerID(rank, members int) rows.LedgerID {
+	size := rows.LedgerID(min(max(members, 1), int(rows.MaxLedgerID)))
+	return 1 + rand.N(rows.MaxLedgerID/size)*size + rows.LedgerID(rank)%size
 }
 
 func (c *converter) isPoolMember() bool { return c.progress.Ledger != 0 }

@@ -25,7 +25,8 @@
 //	ResumeRequests      an operator's unfinished resync or requeue is requested again; the plans are deleted
 //
 // The rows of relayed records, roles, publishers' addresses and liveness, announces, registrations, the policy and the freeze stay as they
-// are. The outcomes of imported advertisements go to a log of the pseudo publisher rows.Imported.
+// are. The outcomes of imported advertisements go to a log of the pseudo publisher rows.Imported. Relayed records become migrated items
+// when a pool adopts them (relayed.go).
 //
 // # A pool
 //
@@ -49,7 +50,8 @@
 //
 // Each member's ledger stays in segments of its own, and its positions carry a random rows.LedgerID, so that those of different stores
 // are never compared. An item has the position that it had at the member with the highest checkpoint. Walks end only where all ledgers
-// have their floor, so the reader applies the removals and updates that a member had missed. A member deletes its ledger if it has given
+// have their floor, so the reader applies the removals and updates that a member had missed. Until then, a context has the metadata of
+// the member with the highest checkpoint. A member deletes its ledger if it has given
 // no item its position and another member has the same progress, so equal replicas leave one ledger and need no walk. If a ledger arrives
 // after the chain has been read, the owner that receives it makes the reader read the whole chain again.
 //

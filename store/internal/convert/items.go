@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"hash/crc32"
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
@@ -80,6 +81,12 @@ func (t *step) addItem(rec rows.Record, gen rows.Generation) (bool, error) {
 	context, position := t.State.KeySecret.ContextKey(provider, rec.ContextID), t.c.position(gen.Last)
 	if t.c.isPoolMember() {
 		item := rows.OldItem{Publisher: gen.Publisher, Context: context, Record: gen.ID, Position: position}
+		item.Metadata = crc32.ChecksumIEEE(rec.Metadata)
+		if rec.Others > 0 && gen.Last > t.c.plans[publisher].Checkpoint.Pos {
+			// Another store may have the same multihashes from before a removal. If this item got that older position, a walk would take
+			// a later item of the context for it, and the removal would kill it. It therefore gets a digest that matches nothing.
+			item.Digest.Sum = t.c.progress.Salt
+		}
 		err = t.Set(item.UnscannedKey(), rows.Encode(&item))
 		t.write(publisher, func(log *factlog.Tx) { log.Head.IsConverted = true }) // the log must exist, even without any entries
 	} else {

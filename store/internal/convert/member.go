@@ -70,6 +70,11 @@ type Item struct {
 	// Name and Time are zero until the item has been named.
 	Name segment.Name
 	Time segment.Time
+
+	// These fields concern only one member. Metadata is a checksum of its record's metadata. Describes asks it to make that metadata
+	// the pool's, and is used only by Assign.
+	Metadata  uint32
+	Describes bool
 }
 
 func (item *Item) check() error {

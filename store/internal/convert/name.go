@@ -40,6 +40,7 @@ type namer struct {
 	segmentBytes uint64
 	open         map[string]*openSegment // by the set of the members that have its items
 	isNeeded     map[rows.LedgerID]bool  // the ledgers in which items have their positions
+	context      *facts.ContextKey       // that of the last item
 }
 
 // participant is a member that is waiting for names.
@@ -77,6 +78,7 @@ func (n *namer) run(ctx context.Context, members []Member) error {
 		if len(holders) == 0 {
 			return n.finish(ctx)
 		}
+		n.chooseMetadata(holders[0].next().Key.Content.Context)
 		n.nameNext(holders)
 	}
 }
@@ -157,6 +159,22 @@ func (n *namer) nextHolders() (holders []*participant) {
 
 func (p *participant) next() *Item { return &p.page.Items[0] }
 
+// chooseMetadata makes the member that has come furthest describe a context, if the members that have it differ. When the first item of a
+// context is due, it is the context of the next item at all of them.
+func (n *namer) chooseMetadata(context facts.ContextKey) {
+	if n.context != nil && *n.context == context {
+		return
+	}
+	n.context = &context
+	var furthest *Item
+	for _, p := range n.members {
+		if len(p.page.Items) > 0 && p.next().Key.Content.Context == context {
+			furthest = cmp.Or(furthest, p.next())
+			furthest.Describes = furthest.Describes || p.next().Metadata != furthest.Metadata
+		}
+	}
+}
+
 // nameNext names the next item of some members, which has the same content at all of them.
 func (n *namer) nameNext(holders []*participant) {
 	var named []Item // by earlier calls of Name, which may have reached only some of the members
@@ -195,7 +213,7 @@ func (p *participant) canAppend(item Item) bool {
 
 // assign gives the member's next item the name, the time and the position of another.
 func (p *participant) assign(item Item) {
-	item.Key = p.next().Key
+	item.Key, item.Describes = p.next().Key, p.next().Describes
 	p.assigned = append(p.assigned, item)
 	p.summary.Lengths[item.Name.Segment] = item.Name.N
 }

@@ -43,6 +43,7 @@ func TestPoolScenarios(t *testing.T) {
 		"a reused context":         {"BAaA", []string{"++", "++++"}, 1, 2, 0, 2},
 		"repeated multihashes":     {"Aa+BA", []string{"+", "+++.+"}, 2, 4, 1, 2},
 		"repeated in a backlog":    {"Aa+", []string{"+", "..+"}, 1, 3, 1, 2},
+		"repeated between gaps":    {"Aa+BA", []string{"+", "..+.+"}, 2, 5, 1, 2},
 		"pending in one store":     {"AaB", []string{"+++", "+.+"}, 0, 2, 0, 2},
 		"divided ranges":           {"ABCDb", []string{"++|+++", "++|+++", "<<+++", "<<+++"}, 0, 3, 0, 2},
 		"holders missed a removal": {"ABaA", []string{"++|", "++|", "<<++", "<<++"}, 0, 2, 0, 2},
@@ -106,6 +107,48 @@ func TestLateStore(t *testing.T) {
 			p.migrate(late)
 			p.settle()
 			p.check()
+			p.live()
+		})
+	}
+}
+
+func TestFurthestStoreDescribesAContext(t *testing.T) {
+	for _, stores := range [][]string{{"++", "+++"}, {"+++", "++"}, {"+", "+++", "++"}} {
+		p := newPool(t, storetest.Rand(t))
+		p.publish("AB=")
+		p.addStores(stores...)
+		p.isDead = true
+		p.migrate(p.nodes...)
+		p.settle()
+		p.check()
+		p.isDead = false
+		p.live()
+	}
+}
+
+func TestLostMigratedItemsAreFetchedAgain(t *testing.T) {
+	for name, chain := range map[string]string{"own contexts": "ABCD", "a shared context": "ABAC", "a removal": "ABbC"} {
+		t.Run(name, func(t *testing.T) {
+			p := newPool(t, storetest.Rand(t))
+			p.publish(chain)
+			p.addStores("<<++", "<<++", "++|++", "++|++")
+			p.migrate(p.nodes...)
+			p.followAll()
+			p.nodes = p.nodes[:2] // the others have the older range
+			p.settle()
+			replace := func() {
+				reader := p.node(p.reader)
+				census := p.placement().Census(p.chain.publisher, reader.report())
+				reader.must(reader.reader.Replace(t.Context(), p.chain.publisher, census.Available))
+				p.settle()
+				p.check()
+			}
+			replace()
+			read, fetches := p.read, p.fetches()
+			replace()
+			if p.read != read || p.fetches() != fetches {
+				t.Errorf("a second census has read %d advertisements and fetched %d, want none", p.read-read, p.fetches()-fetches)
+			}
 			p.live()
 		})
 	}

@@ -9,9 +9,11 @@ import (
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
+	"github.com/signpost-index/signpost/internal/content/facts"
 	"github.com/signpost-index/signpost/internal/content/segment"
 	"github.com/signpost-index/signpost/store/internal/engine"
 	"github.com/signpost-index/signpost/store/internal/factlog"
+	"github.com/signpost-index/signpost/store/internal/records"
 	"github.com/signpost-index/signpost/store/internal/rows"
 	"github.com/signpost-index/signpost/store/internal/state"
 )
@@ -98,7 +100,7 @@ func (k Key) rowKey(publisher uint32) []byte {
 
 func itemOf(w rows.OldItem) Item {
 	key := Key{Content: Content{Context: w.Context, Digest: w.Digest}, Record: w.Record}
-	return Item{Key: key, Position: w.Position, Name: w.Name, Time: w.Time}
+	return Item{Key: key, Position: w.Position, Name: w.Name, Time: w.Time, Metadata: w.Metadata}
 }
 
 // Assign implements Member. It returns engine.ErrConflict if an item has another name, or if a name would leave a gap in its segment.
@@ -131,7 +133,7 @@ func assign(t *factlog.Tx, publisher uint32, item Item) error {
 	switch {
 	case !found || item.Name.IsZero():
 		return fmt.Errorf("the store has no such record, or the name is missing: %w", rows.ErrInvalid)
-	case itemOf(w) == item:
+	case w.Name == item.Name && w.Time == item.Time && w.Position == item.Position:
 		return nil
 	case !w.Name.IsZero():
 		return fmt.Errorf("it is already item %s: %w", w.Name, engine.ErrConflict)
@@ -139,7 +141,15 @@ func assign(t *factlog.Tx, publisher uint32, item Item) error {
 	e := storedEntry(item.Name.Segment.Nonce+uint64(item.Name.N), w.Context, item.Position, w.Digest.Count)
 	e.Name, e.Time = item.Name, item.Time
 	w.Position, w.Name, w.Time = item.Position, item.Name, item.Time
-	return cmp.Or(t.AppendItem(e, w.Record), t.Rows.Set(key, rows.Encode(&w)))
+	if err := cmp.Or(t.AppendItem(e, w.Record), t.Rows.Set(key, rows.Encode(&w))); err != nil || !item.Describes {
+		return err
+	}
+	body, err := records.BodyOfItem(t.Rows.State, t.Rows.Batch, w.Record)
+	if err == nil {
+		// The source is unknown, so the reader corrects the metadata once it has read an advertisement of the context.
+		t.Write(facts.Entry{Op: facts.Described, Ad: e.Ad, Context: e.Context, Position: e.Position, Body: &body})
+	}
+	return err
 }
 
 // Finish implements Member. It returns engine.ErrConflict if an item has no name, or needs the ledger that is to be deleted.

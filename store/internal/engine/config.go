@@ -49,6 +49,9 @@ type Config struct {
 	// PoolMember makes that conversion leave the store's records without names, until the members of its pool have agreed on them; see
 	// package convert. It has no effect once a conversion has started.
 	PoolMember bool
+	// PoolRank is the position of the store's indexer among the PoolSize members of its pool, if those are known. Members with different
+	// ranks get different values of rows.LedgerID.
+	PoolRank, PoolSize int
 
 	Tuning // for tests
 }

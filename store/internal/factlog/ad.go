@@ -156,7 +156,7 @@ func (t *Tx) loadAd(id facts.AdID) *Ad {
 func (t *Tx) refresh(a *Ad) {
 	if a.row.Reset != t.Head.Reset {
 		t.discardUpload(&a.row) // an upload starts over, because the chain may be read again to repair lost postings
-		a.row = rows.AdIndex{Reset: t.Head.Reset}
+		a.row = rows.AdIndex{Reset: t.Head.Reset, Replace: a.IsLost()}
 		a.queued, a.counted = queuePlace{}, false
 	}
 	a.adState = foldAd(a.entries, t.Head.Reset, t.Head.Cancelled, t.Head.Ledgers)

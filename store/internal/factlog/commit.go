@@ -83,7 +83,7 @@ func (t *Tx) markDirty(c *Context) {
 
 func (t *Tx) writeAd(a *Ad) {
 	w := &a.row
-	if !a.isWanted() {
+	if !a.isWanted() && !a.IsLost() {
 		a.SetRefilling(false)
 	}
 	if w.Queue != rows.Unstored {

@@ -110,6 +110,27 @@ func (c *Context) MigratedItemFrom(p facts.Position) (record uint64, found bool)
 	return 0, false
 }
 
+// IsLost reports whether the advertisement stands for a migrated item that no member had when SetLost was called.
+func (a *Ad) IsLost() bool { return a.row.Replace && a.ID.IsSynthetic() }
+
+// SetLost makes IsLost true. That concerns only this store, and outlasts a Reset.
+func (a *Ad) SetLost() { a.row.Replace = true }
+
+// HasLostItemFrom reports whether a migrated item at or above a position, and nearby, is lost.
+func (c *Context) HasLostItemFrom(p facts.Position) bool {
+	for range maxPassedItems {
+		m, found := c.ceiling(rows.Items, p)
+		if !found {
+			break
+		}
+		if item := c.t.indexedEntry(m.Name); item.Migrated && item.Record == 0 && c.t.Peek(item.Ad).IsLost() {
+			return true
+		}
+		p = following(m.Position)
+	}
+	return false
+}
+
 // following returns the lowest position above p.
 func following(p facts.Position) facts.Position {
 	if p.Below == 0 {

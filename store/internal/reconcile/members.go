@@ -108,7 +108,9 @@ func adoptKills(page *facts.ItemPage) func(*tx) bool {
 // Replace makes the reader store those additions again whose newest item no member has. available has the highest segment.Holding.Have of
 // each segment in the pool. The lost items stay in the log until KillDuplicates finds that their successors have all replicas.
 //
-// Replace has no effect on an item whose advertisement no walk has read, so the caller must repeat it while reports show such items.
+// A lost migrated item makes the reader walk the whole chain once. It stays until its context is removed, because it may have had more.
+// Replace has no effect on another item whose advertisement no walk has read, so the caller must repeat it while reports show such
+// items.
 func (r *Reader) Replace(ctx context.Context, publisher peer.ID, available segment.Lengths) error {
 	for _, s := range r.Logs.Segments(publisher) {
 		if s.Live.Last <= available[s.ID] {
@@ -124,8 +126,13 @@ func (r *Reader) Replace(ctx context.Context, publisher peer.ID, available segme
 				if t.Failed() {
 					return true
 				}
-				if newest := a.Items[len(a.Items)-1]; newest.Name == e.Name && newest.Record == 0 {
+				switch newest := a.Items[len(a.Items)-1]; {
+				case newest.Name != e.Name || newest.Record != 0:
+				case !e.Migrated:
 					a.Replace()
+				case !a.IsLost(): // only the chain can tell which additions it had
+					a.SetLost()
+					t.Head.Reading.NeedsReset = true
 				}
 			}
 			if after == 0 {

@@ -21,6 +21,7 @@ import (
 //  3. If there is no such item, the old store has deleted the content. As in that store, only a resync brings it back.
 //  4. A walk from a stale head, or along another branch, does not pass those additions. A removal that the old store knew therefore gives
 //     its own position to the items that are newer in the old order.
+//  5. An addition is stored again if the item that may contain it is lost; see Reader.Replace.
 //
 // The log of a pool can have the ledgers of several old stores. Their positions cannot be compared, so these rules apply to each ledger and
 // its items separately.
@@ -30,6 +31,12 @@ func (t *tx) findMigratedItem(a *factlog.Ad) {
 	wasApplied := inheritedOutcome(a) == facts.Applied
 	if ledgers := t.ledgersThatApplied(a); len(ledgers) > 0 {
 		t.placeMigratedItems(a, ledgers)
+		if t.Context(a.Context).HasLostItemFrom(a.Position) {
+			if a.Waiver != nil && a.Waiver.Outcome == facts.Applied {
+				t.Write(facts.Entry{Op: facts.Requeued, Ad: a.ID})
+			}
+			return
+		}
 		// An import or a copy may have come without outcomes, so only a refill shows that the item has this addition. That needs the
 		// item's postings. If only other members have those, the addition is stored a second time.
 		if isLocal := t.migratedItemOf(a) != 0; isLocal || t.hasMigratedItem(a) && (wasApplied || a.Waiver != nil) {

@@ -22,6 +22,7 @@ type OldItem struct {
 	Record    uint64 // the record ID in its postings
 
 	Position facts.Position
+	Metadata uint32 // a checksum of the record's metadata
 	// Regions is the number of regions of the hash space that Digest includes so far. It is not stored under PrefixScanned.
 	Regions uint32
 	// Name and Time are those of the item's Stored entry, or zero if it has none yet.
@@ -70,6 +71,7 @@ func DecodeOldItem(k, v []byte) (w OldItem, err error) {
 
 func (w *OldItem) fields(c *codec) {
 	c.position(&w.Position, 0)
+	c.uint32(&w.Metadata)
 	if w.IsScanned {
 		c.uint32(&w.Name.N)
 		c.clock(&w.Name.Segment.Born, 0)
