@@ -300,7 +300,7 @@ endef
 
 upgrade: ## test upgrading pools of the commit FROM: stop all, upgrade, start all
 	$(call build-older,$(FROM))
-	SIGNPOST_OLDER_BINARY=$(CURDIR)/bin/signpost-older $(GO) test -C e2e -count 1 -timeout 30m -parallel 6 -run '^TestUpgrade(Refuses|Repairs)'
+	SIGNPOST_OLDER_BINARY=$(CURDIR)/bin/signpost-older $(GO) test -C e2e -count 1 -timeout 30m -parallel 6 -run '^TestUpgrade(Refuses|Repairs|Migrates|Waits)'
 	SIGNPOST_OLDER_BINARY=$(CURDIR)/bin/signpost-older SIGNPOST_OLDER_COMMIT=$$(git rev-parse '$(FROM)^{commit}') \
 	  $(GO) test -C e2e -count 1 -timeout 30m -parallel 5 -run '^TestUpgradeRecovers'
 
@@ -340,14 +340,13 @@ e2e: tools ## run the process tests that the target processes omits: faults, bro
 
 # With segments, an indexer cannot copy from another one yet. These tests of package indexer need that.
 POOL_TESTS = ^Test(Backfill|Copy|Positions|RestoredIndexer|UnobtainableRange|NewChainDoesNotClaim|HandoffThroughTheAssigner)
-SINGLE_MACHINE_FIXTURES = ^(killed|snapshot|frozen|imported|relayed|serve)$$
 SEGMENT_POOL_TESTS = $(call tests-in,e2e/pool_segments_test.go)|^TestCommandsFindTheRightMember$$|^TestProviderIsDeletedAtAFormerOwner$$
 
 segments: export GOFLAGS += -tags=segments
 segments: ## test the unreleased format that has segments: single machines, and a few pools
 	$(GO) vet ./store
 	$(UNIT) -parallel 8 -timeout 10m -short -skip '$(TIMED)$$|$(POOL_TESTS)' ./indexer ./ingest
-	@$(IN_WORKSPACE) $(TEST) $(E2E_FLAGS) -timeout 10m -parallel 6 -run '^TestKill|^TestFixturesOpen$$/./$(SINGLE_MACHINE_FIXTURES)' .
+	@$(IN_WORKSPACE) $(TEST) $(E2E_FLAGS) -timeout 10m -parallel 6 -run '^TestKill|^TestFixturesOpen$$' .
 	@$(IN_WORKSPACE) $(TEST) $(E2E_FLAGS) -timeout 10m -parallel 6 -run '$(SEGMENT_POOL_TESTS)' .
 
 # These two run the go command in a network namespace, where it cannot download anything.
