@@ -330,6 +330,7 @@ func (ix *Indexer) newOperator() *maintenance.Operator {
 
 func (ix *Indexer) newRoleKeeper() *poolapi.Keeper {
 	return poolapi.New(poolapi.Config{
+		Host:         ix.cfg.host,
 		Self:         ix.id,
 		Started:      ix.since,
 		AssignedOnly: ix.cfg.AssignedOnly,

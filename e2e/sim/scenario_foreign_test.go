@@ -45,7 +45,6 @@ func TestForeignMemberContinuesAFrozenOne(t *testing.T) {
 				w.awaitContent(15 * time.Second)
 				w.must(expect(!other.has(w.records[1]), "%s has fetched content from before the handoff", other))
 
-				w.startMember("i3")
 				w.do("at a1 add i3; wait 10s")
 				frozen.drain()
 				frozen.retire(time.Minute)

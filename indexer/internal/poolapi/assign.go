@@ -19,6 +19,7 @@ import (
 	"github.com/signpost-index/signpost/indexer/internal/apiform"
 	"github.com/signpost-index/signpost/indexer/internal/handover"
 	"github.com/signpost-index/signpost/ingest"
+	"github.com/signpost-index/signpost/internal/cluster/httpclients"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -120,7 +121,7 @@ func (k *Keeper) Handoff(ctx context.Context, publisher peer.ID, h admin.Handoff
 	}
 	ctx, cancel := context.WithTimeout(ctx, handoffTimeout)
 	defer cancel()
-	infos, err := frozenProviders(ctx, h.FrozenURL, publisher)
+	infos, err := k.frozenProviders(ctx, h.FrozenURL, publisher)
 	if err != nil {
 		return err
 	}
@@ -138,12 +139,14 @@ func (k *Keeper) Handoff(ctx context.Context, publisher peer.ID, h admin.Handoff
 
 // frozenProviders fetches the providers of publisher from a frozen indexer. The handoff protocol uses only the scheme
 // and host of frozenURL.
-func frozenProviders(ctx context.Context, frozenURL string, publisher peer.ID) ([]find.ProviderInfo, error) {
+func (k *Keeper) frozenProviders(ctx context.Context, frozenURL string, publisher peer.ID) ([]find.ProviderInfo, error) {
 	u, err := api.ParseBaseURL(frozenURL)
 	if err != nil {
 		return nil, fmt.Errorf("%w: frozen URL %q", admin.ErrBadRequest, frozenURL)
 	}
-	client, err := find.NewClient((&url.URL{Scheme: u.Scheme, Host: u.Host}).String(), nil)
+	hc := httpclients.Member(k.cfg.Host)
+	defer hc.CloseIdleConnections()
+	client, err := find.NewClient((&url.URL{Scheme: u.Scheme, Host: u.Host}).String(), hc)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", admin.ErrBadRequest, err)
 	}

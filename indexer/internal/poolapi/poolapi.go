@@ -30,6 +30,7 @@ import (
 	"github.com/signpost-index/signpost/ingest"
 	"github.com/signpost-index/signpost/internal/cluster/poolmap"
 	"github.com/signpost-index/signpost/internal/cluster/roleops"
+	"github.com/signpost-index/signpost/internal/network/host"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -38,6 +39,7 @@ import (
 
 // Config holds the settings and components that a Keeper uses.
 type Config struct {
+	Host         host.Host
 	Self         peer.ID
 	Started      time.Time
 	AssignedOnly bool // the indexer is a member of a pool
