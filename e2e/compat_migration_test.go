@@ -11,6 +11,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -173,11 +174,29 @@ func startOlderServePool(t *testing.T, older string) *olderServePool {
 		s.ReadyLine = s.Start().AwaitReady()
 		p.machines = append(p.machines, s)
 	}
-	p.machines[0].AwaitActive(t, len(p.machines))
+	harness.Eventually(t, "all machines are active", func() error {
+		if list := p.output(p.machines[0], "pool", "list", "--json"); len(activeMember.FindAllString(list, -1)) < len(p.machines) {
+			return fmt.Errorf("got %s", list)
+		}
+		return nil
+	})
 	for n := range 6 {
 		p.chains = append(p.chains, harness.NewChain(t, fmt.Sprint("publisher ", n)))
 	}
 	return p
+}
+
+var activeMember = regexp.MustCompile(`"State":\s*"active"`)
+
+// output runs a command with the binary and the data directory of a machine.
+func (p *olderServePool) output(m *harness.Served, args ...string) string {
+	cmd := exec.CommandContext(p.t.Context(), harness.Binary, append(args, "--data", m.Dir)...)
+	cmd.Env = harness.CleanEnv()
+	if m.Prepare != nil {
+		m.Prepare(cmd)
+	}
+	out, _ := cmd.CombinedOutput() // health has an exit code for warnings
+	return string(out)
 }
 
 // publish adds contexts to each chain, removes the oldest one that is left, and waits until the pool has that.
@@ -213,7 +232,12 @@ func (p *olderServePool) awaitContent(when string, m *harness.Served) {
 func (p *olderServePool) awaitReplicas(when string) {
 	p.t.Helper()
 	for _, m := range p.machines {
-		m.AwaitOutput(p.t, "health", "the pool would survive")
+		harness.Eventually(p.t, "the pool has its replicas "+when, func() error {
+			if health := p.output(m, "health"); !strings.Contains(health, "the pool would survive") {
+				return fmt.Errorf("health says:\n%s", health)
+			}
+			return nil
+		})
 		p.awaitContent(when, m)
 	}
 }
