@@ -60,7 +60,6 @@ func TestUpgradeMigratesAPool(t *testing.T) {
 	for _, c := range p.chains {
 		c.Gate.Close("head")
 	}
-	before := p.storeBytes()
 	for _, m := range p.machines[1:] {
 		m.Stop()
 		p.upgradeAlone(m)
@@ -69,7 +68,7 @@ func TestUpgradeMigratesAPool(t *testing.T) {
 	for _, m := range p.machines[1:] {
 		p.mustBeUnchanged(m)
 	}
-	start := time.Now()
+	before, start := p.storeBytes(), time.Now()
 	p.machines[0].Prepare = nil
 	p.machines[0].Launch()
 	p.killAt(last, "converting the store to the current format")
@@ -79,7 +78,17 @@ func TestUpgradeMigratesAPool(t *testing.T) {
 	}
 	t.Logf("the migration took %v", time.Since(start))
 	p.awaitReplicas("after the upgrade")
+	for _, m := range p.machines {
+		m.Stop()
+	}
 	after := p.storeBytes()
+	for _, m := range p.machines {
+		m.Launch()
+	}
+	for _, m := range p.machines {
+		m.AwaitReady()
+	}
+	p.awaitReplicas("after a restart")
 	t.Logf("the stores had %d bytes, and have %d (%.2f times)", before, after, float64(after)/float64(before))
 	if after > before*12/10 {
 		t.Errorf("got %d bytes, want at most 1.2 times %d", after, before)
@@ -276,18 +285,18 @@ func (p *olderServePool) killAt(m *harness.Served, text string) {
 	m.Launch()
 }
 
-// storeBytes returns the size of the files of all stores.
+// storeBytes returns the size of the files of all stores, none of which may be open.
 func (p *olderServePool) storeBytes() (bytes int64) {
 	for _, m := range p.machines {
-		_ = filepath.WalkDir(filepath.Join(m.Dir, "store"), func(_ string, entry fs.DirEntry, err error) error { // files may disappear
-			if err != nil {
-				return nil
-			}
-			if info, err := entry.Info(); err == nil && !entry.IsDir() {
+		err := filepath.Walk(filepath.Join(m.Dir, "store"), func(_ string, info fs.FileInfo, err error) error {
+			if err == nil && !info.IsDir() {
 				bytes += info.Size()
 			}
-			return nil
+			return err
 		})
+		if err != nil {
+			p.t.Fatal(err)
+		}
 	}
 	return bytes
 }

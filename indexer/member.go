@@ -81,10 +81,12 @@ func (ix *Indexer) replicasOfSegments() int {
 
 // migratingMembers implements replication.Config.Migrating. It prefers the machine's own list, because a restored indexer has no pool map.
 func (ix *Indexer) migratingMembers() (map[peer.ID]string, error) {
-	callbacks := ix.cfg.hooks
+	callbacks, view := ix.cfg.hooks, ix.poolMap.View()
 	switch {
+	case callbacks.Members == nil && view.Unread() > 0:
+		return view.Members(), errors.New("the assigner has not reached all members yet; start them, or remove them from the pool")
 	case callbacks.Members == nil:
-		return ix.poolMap.Members(), nil
+		return view.Members(), nil
 	case callbacks.AwaitsRestore != nil && callbacks.AwaitsRestore():
 		return callbacks.Members(), errors.New("some machines of the backup have not joined yet; restore them, or remove them from the pool")
 	}

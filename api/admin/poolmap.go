@@ -16,6 +16,8 @@ type PoolMap struct {
 	Time     time.Time
 	Assigner peer.ID `json:",omitempty"`
 	Members  []MappedMember
+	// Unread is the number of further members of which the assigner knows nothing yet. Only a pool that has segments sets it.
+	Unread int `json:",omitzero"`
 	// Added lists the members that operators have added outside the pool file, each in the syntax of a pool file line.
 	Added []string `json:",omitempty"`
 	// Replicas is the number of replicas that the pool keeps of each publisher by default.

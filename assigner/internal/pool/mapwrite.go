@@ -14,6 +14,7 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/internal/base/wait"
 	"github.com/signpost-index/signpost/internal/cluster/poolmap"
+	"github.com/signpost-index/signpost/internal/cluster/protocol"
 	"github.com/signpost-index/signpost/internal/replicas/holdings"
 )
 
@@ -290,6 +291,9 @@ func (mw *MapWriter) NewMap(now time.Time) (m admin.PoolMap, written writtenMap,
 	domains := make(map[holdings.Domain]bool)
 	for _, n := range mw.registry.members {
 		if n.facts == nil {
+			if protocol.Segments && !n.isDuplicate() {
+				m.Unread++
+			}
 			continue
 		}
 		m.Members = append(m.Members, mw.mapped(n, n.facts, now))

@@ -20,6 +20,7 @@ type View struct {
 	boundaries map[peer.ID][]cid.Cid // see Boundaries
 	addrs      map[peer.ID]string    // see PublisherAddrs
 	summary    bool                  // the map does not list publishers, so any member may have any of them
+	unread     int                   // see Unread
 	alone      bool                  // this indexer is the only member
 }
 
@@ -37,6 +38,7 @@ func newView(self peer.ID, poolMap admin.PoolMap) *View {
 		boundaries: make(map[peer.ID][]cid.Cid),
 		addrs:      make(map[peer.ID]string),
 		summary:    poolMap.Summary != nil,
+		unread:     poolMap.Unread,
 		alone:      len(mapped) == 1,
 	}
 	scattered := scatteredChains(poolMap)
@@ -104,6 +106,9 @@ func (v *View) PublisherAddrs() map[peer.ID]string { return v.addrs }
 
 // Members returns the find URLs of the other members that run Signpost. The caller must not modify the result.
 func (v *View) Members() map[peer.ID]string { return v.find }
+
+// Unread returns the number of members that the map omits, because the assigner has not reached them yet.
+func (v *View) Unread() int { return v.unread }
 
 // MayHave reports whether another member may have content of the publisher.
 func (v *View) MayHave(publisher peer.ID) bool { return v.summary || len(v.publishers[publisher]) > 0 }
