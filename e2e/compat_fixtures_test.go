@@ -113,8 +113,8 @@ func (f *openedFixture) awaitLookups(when string, before, want batchResults) {
 	}
 }
 
-// withoutMissedRemovals omits the batches whose removal one replica has missed, if the pool migrates to segments. Older stores have no record
-// of their removals, so the migration takes the union of the replicas, and only the publisher's chain can correct that.
+// withoutMissedRemovals omits the batches whose removal one replica has missed, if the pool migrates to segments. Older stores forget
+// their removals, so the migration takes the union of the replicas, and only the publisher's chain can correct that.
 func (f *openedFixture) withoutMissedRemovals(lookups batchResults) batchResults {
 	lookups = maps.Clone(lookups)
 	maps.DeleteFunc(lookups, func(batch string, results []string) bool {

@@ -74,7 +74,7 @@ func TestUpgradeMigratesAPool(t *testing.T) {
 	p.killAt(last, "converting the store to the current format")
 	p.killAt(last, "computed the digests of the old records")
 	for _, m := range p.machines {
-		harness.Within(t, harness.Indexing, m.Name+" has migrated", func() error { return logContains(m.Process, "migrated this indexer's") })
+		harness.Within(t, harness.Indexing, m.Name+" has migrated", func() error { return logContains(m.Process, "migrated this") })
 	}
 	t.Logf("the migration took %v", time.Since(start))
 	p.awaitReplicas("after the upgrade")

@@ -88,7 +88,7 @@ func (ix *Indexer) migratingMembers() (map[peer.ID]string, error) {
 	case callbacks.Members == nil:
 		return view.Members(), nil
 	case callbacks.AwaitsRestore != nil && callbacks.AwaitsRestore():
-		return callbacks.Members(), errors.New("some machines of the backup have not joined yet; restore them, or remove them from the pool")
+		return callbacks.Members(), errors.New("machines of the backup have not joined yet; restore them, or remove them from the pool")
 	}
 	return callbacks.Members(), nil
 }

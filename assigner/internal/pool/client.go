@@ -54,7 +54,8 @@ func Connect(m admin.PoolMember, hc *http.Client, token string) (Client, error) 
 	}
 	server.Refused, server.Silent = admin.ReadError, admin.ErrUnavailable
 	ingest, err := fetch.At(m.Ingest, hc, "") // use the ingest API, because a firewall may block the find API
-	return httpClient{a, branch.Client{Server: ingest}, poolstate.Client{Server: server}, upgradegate.Client{Server: server}, f, server}, err
+	gate := upgradegate.Client{Server: server}
+	return httpClient{a, branch.Client{Server: ingest}, poolstate.Client{Server: server}, gate, f, server}, err
 }
 
 // The pool finds these optional interfaces with type assertions.
