@@ -24,8 +24,11 @@ func (s *service) awaitUpgradeOfPool(cfg indexer.Config) error {
 		return s.err
 	}
 	self, err := peer.IDFromPrivateKey(cfg.Key)
-	if err != nil || len(poolmap.Open(poolmap.Config{Self: self, DataDir: cfg.DataDir, Log: s.log}).Members()) == 0 {
+	if err != nil {
 		return err
+	}
+	if view := poolmap.Open(poolmap.Config{Self: self, DataDir: cfg.DataDir, Log: s.log}).View(); len(view.Members())+view.Unread() == 0 {
+		return nil
 	}
 	gate := upgradegate.New()
 	s.startup.gate.Store(new(admin.Protect(gate.Handler(), cfg.Access)))

@@ -43,7 +43,11 @@ func newView(self peer.ID, poolMap admin.PoolMap) *View {
 	}
 	scattered := scatteredChains(poolMap)
 	for _, member := range mapped {
-		if member.ID == self || member.Find == "" {
+		if member.ID == self {
+			continue
+		}
+		if member.Find == "" {
+			v.unread++
 			continue
 		}
 		v.urls = append(v.urls, member.Find)
@@ -107,7 +111,8 @@ func (v *View) PublisherAddrs() map[peer.ID]string { return v.addrs }
 // Members returns the find URLs of the other members that run Signpost. The caller must not modify the result.
 func (v *View) Members() map[peer.ID]string { return v.find }
 
-// Unread returns the number of members that the map omits, because the assigner has not reached them yet.
+// Unread returns the number of other members whose URL is unknown, because the assigner has not reached them yet, or the map is from a
+// release that did not list it.
 func (v *View) Unread() int { return v.unread }
 
 // MayHave reports whether another member may have content of the publisher.
