@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 
 	"github.com/libp2p/go-libp2p/core/peer"
@@ -57,7 +58,8 @@ func (m *Store) Summary(_ context.Context, publisher peer.ID) (summary Summary, 
 		return Summary{}, err
 	}
 	summary.Lengths = m.logs.Lengths(publisher)
-	for _, s := range m.logs.Segments(publisher) {
+	// An import counts too, because the stores that have copied from this one do not have its outcomes.
+	for _, s := range slices.Concat(m.logs.Segments(publisher), m.logs.Segments(rows.Imported)) {
 		summary.Outcomes += uint64(s.Length - s.Live.N)
 	}
 	return summary, nil

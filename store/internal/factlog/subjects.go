@@ -63,7 +63,24 @@ func (t *Tx) applySubject(e *entry) {
 		current.deleted = true
 	}
 	t.Fail(t.Rows.Set(key, rows.Encode(&e.local)))
-	t.project(t.publisher, &e.Entry)
+	if !t.isOutdatedConversion(&e.Entry) {
+		t.project(t.publisher, &e.Entry)
+	}
+}
+
+// isOutdatedConversion reports whether an entry is the registration of an old store, and the registry has a later one of another publisher.
+// The members of a migrating pool receive the logs of different publishers in any order.
+func (t *Tx) isOutdatedConversion(e *facts.Entry) bool {
+	if e.Op != facts.Registered {
+		return false
+	}
+	if _, isInherited := rows.LedgerOf(e.Provider.Last.Position); !isInherited && !e.Provider.Last.Position.IsZero() {
+		return false
+	}
+	shown, known, err := engine.Get[rows.Provider](t.Rows.Batch, e.Provider.ID)
+	t.Fail(err)
+	isOther := known && shown.Last.Publisher != "" && shown.Last.Publisher != t.publisher
+	return isOther && e.Provider.LastAdTime != 0 && !shown.LastAdTime.Before(e.Provider.LastAdTime.Wall())
 }
 
 // Displaced returns the Registered and Extended entries that have lost to an entry of another segment during the transaction. The writer
