@@ -139,7 +139,7 @@ type NodeStatus struct {
 	ReindexPassedOver int     `json:",omitzero"`
 	// Copies lists the running transfers to and from other indexers.
 	Copies []Copy `json:",omitempty"`
-	// Finished is set only in a pool that has segments.
+	// Finished is set only in a pool that has segments. This is an implementation detail of Signpost.
 	Finished Transfers `json:",omitzero"`
 	// Following describes the upstream indexes whose publishers the indexer also ingests (--follow).
 	Following []Followed `json:",omitempty"`
@@ -167,7 +167,7 @@ type Rules struct {
 	AnyPublisher bool `json:",omitzero"`
 	// Denylist is the SHA-256 of the denylist in hexadecimal, or empty if there is none.
 	Denylist string `json:",omitempty"`
-	// Reading is set only in a pool that has segments.
+	// Reading is set only in a pool that has segments. This is an implementation detail of Signpost.
 	Reading Reading `json:",omitzero"`
 }
 
@@ -188,10 +188,11 @@ type Copy struct {
 	Publishers           int
 	Since                time.Time // start of the transfer, or of the process if that is later
 	Done                 float64   // fraction of the index that has been read, 0 to 1
-	Bytes                uint64    `json:",omitzero"` // estimated size of the whole transfer; set only in a pool that has segments
 	Multihashes          uint64    // number of multihashes copied after the time in Since
 	MultihashesPerSecond float64
 	SecondsLeft          float64 `json:",omitzero"`
+	// Bytes is the estimated size of the whole transfer, if the pool has segments. This is an implementation detail of Signpost.
+	Bytes uint64 `json:",omitzero"`
 }
 
 // UsageOf names the resource that s.Usage measures. It returns "quota" if the quota is fuller than every disk, and

@@ -10,9 +10,13 @@ import (
 )
 
 // TransferKind tells copies from drops.
+//
+// This is an implementation detail of Signpost.
 type TransferKind string
 
 // The values of TransferKind.
+//
+// This is an implementation detail of Signpost.
 const (
 	TransferCopy TransferKind = "copy"
 	TransferDrop TransferKind = "drop"
@@ -50,6 +54,8 @@ func (t Transfer) String() string {
 }
 
 // MaxTransfers limits the length of Transfers.Latest.
+//
+// This is an implementation detail of Signpost.
 const MaxTransfers = 16
 
 // Transfers lists the copies and drops that an indexer has finished since it started.
