@@ -152,6 +152,12 @@ func TestUpgradeWaitsForAllDaemons(t *testing.T) {
 		for _, ix := range upgraded {
 			harness.Eventually(t, ix.Name+" has all content", func() error { return b.Want.Check(ix.Find) })
 		}
+	}
+	// What the missing indexer had is known only in the terms of the older release, so the operator must give it up. The command fails if
+	// no pool map has listed that content.
+	result := p.Command(t, "remove", "--accept-loss", "--reason", "it is gone", gone.ID)
+	t.Logf("pool remove: %s%s", result.Stdout, result.Stderr)
+	for _, b := range ledgers {
 		harness.Eventually(t, "the pool finds all content", func() error { return b.Want.Check(p.Frontend) })
 	}
 }
