@@ -15,14 +15,20 @@ import (
 // it. For a draining indexer, one other replica is enough, so that a pool can shrink to fewer machines than replicas. Another indexer's
 // promise counts only while that one works.
 func (t *tally) needingSegments(indexer peer.ID) []peer.ID {
+	var needing []peer.ID
+	for _, e := range t.indexers {
+		for n := 0; e.ID == indexer && e.isForeign && !e.Lost && n < len(e.Held); n++ {
+			needing = append(needing, e.Held[n].Publisher) // no other member can promise the content of a foreign one
+		}
+	}
 	pool := t.pool()
 	i := slices.IndexFunc(pool.Members, func(m place.Member) bool { return m.ID == indexer })
-	if i < 0 {
-		return nil // it has been given up as lost
+	if i < 0 { // it is foreign, or has been given up as lost
+		slices.Sort(needing)
+		return needing
 	}
 	reports, isDraining := pool.Members[i].Reports, pool.Members[i].IsDraining
 	pool.Members = slices.Delete(pool.Members, i, i+1) // the quorum then asks only for the zones that remain
-	var needing []peer.ID
 	for p, own := range reports {
 		quorum := pool.Quorum(p)
 		if isDraining || len(own.Segments) == 0 { // if nothing has been read yet, somebody must still keep trying

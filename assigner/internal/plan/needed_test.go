@@ -67,3 +67,11 @@ func TestPinnedContentAsksForNoMachine(t *testing.T) {
 		t.Errorf("got %+v without room and the stuck drains %v, want only a stuck drain", d.Unfilled, d.Stuck)
 	}
 }
+
+func TestForeignIndexerIsNeeded(t *testing.T) {
+	indexers := []Indexer{withSegment("a", segment.Owner, 10), withSegment("b", segment.Owner, 10), withSegment("c", segment.Owner, 10)}
+	indexers[0].SecretID, indexers[1].SecretID, indexers[2].SecretID = "other", "common", "common"
+	if got := Needing(View{Indexers: indexers, Replication: 2, Segments: true}, "a"); len(got) != 1 {
+		t.Errorf("got %q, want its publisher", got)
+	}
+}
