@@ -340,6 +340,8 @@ e2e: tools ## run the process tests that the target processes omits: faults, bro
 
 # With segments, an indexer cannot copy from another one yet. These tests of package indexer need that.
 POOL_TESTS = ^Test(Backfill|Copy|Positions|RestoredIndexer|UnobtainableRange|NewChainDoesNotClaim|HandoffThroughTheAssigner)
+# These test a handoff of ranges between members that copy, and the alignment of heights. Segments have neither.
+POOL_TESTS := $(POOL_TESTS)|^Test(ReplicaCountExcludesNewOwnerForOlderContent|ImportedHeightsFollowAnotherOwner)
 SEGMENT_POOL_TESTS = $(call tests-in,e2e/pool_segments_test.go)|^TestCommandsFindTheRightMember$$|^TestProviderIsDeletedAtAFormerOwner$$
 
 segments: export GOFLAGS += -tags=segments
