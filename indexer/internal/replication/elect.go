@@ -137,7 +137,16 @@ func (m *Member) decide(c *chain, standing *placement.Standing) (isFollowed bool
 		others[i].IsReady = others[i].IsReady || standing.Duty == placement.Follow && m.links[others[i].ID].logs[publisher].isStarting()
 	}
 	standing.Duty = placement.Elect(publisher, placement.Candidate{ID: m.cfg.Self, Standing: *standing}, others)
-	return standing.Duty != placement.Follow && slices.ContainsFunc(others, func(other placement.Candidate) bool { return other.HasRoom })
+	if standing.Duty == placement.Follow {
+		return false
+	}
+	if pause := time.Until(c.expectsOwnerUntil); pause > 0 && len(others) == 0 {
+		if !c.isFollowed {
+			time.AfterFunc(pause, func() { m.ActivityChanged(publisher) })
+		}
+		return true
+	}
+	return slices.ContainsFunc(others, func(other placement.Candidate) bool { return other.HasRoom })
 }
 
 // reconcile does the work that other writers' entries have left for the reader, and that needs nothing from the publisher.

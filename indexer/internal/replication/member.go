@@ -93,6 +93,8 @@ type chain struct {
 	offer offer // the latest for other members; IsEnded is true at a holder
 	// notBefore delays the first election of a new owner, until it can have heard of the others.
 	notBefore time.Time
+	// expectsOwnerUntil is the time until which a new owner keeps its items for another, even if it has not heard of that one.
+	expectsOwnerUntil time.Time
 	// awaitsAdoption is true until a new owner has made sure that the pool has no items that its log does not know.
 	awaitsAdoption bool
 	// hasCaughtUp is true once an owner has had all entries of the other owners. It stays true if it falls behind later.
@@ -244,7 +246,7 @@ func (m *Member) Own(publishers []peer.ID) []error {
 		c := &chain{offer: offer{Publisher: publisher, IsEnded: true}}
 		c.awaitsAdoption = before[i] == store.RoleHolder || len(m.mayKeep(publisher)) > 0
 		if m.cfg.Replicas() != 1 && len(m.cfg.Members()) > 0 {
-			c.notBefore = time.Now().Add(newOwnerPause)
+			c.notBefore, c.expectsOwnerUntil = time.Now().Add(newOwnerPause), time.Now().Add(assignedWithin)
 		}
 		m.mu.Lock()
 		if elected := m.chains[publisher]; elected != nil {
