@@ -48,7 +48,7 @@ export SOURCE_DATE_EPOCH ?= $(shell git log -1 --format=%ct 2>/dev/null || echo 
 
 MAKEFLAGS += --no-print-directory
 .DEFAULT_GOAL := help
-.PHONY: dist macos deb image release units chart help build test test-all modules std quick unit unit-long real-time race checks simulator simulator-long histories single-fault-histories overlapping-histories life-histories processes lint tidy fuzz bench side-by-side transports capacity rehearsal growth aging crowd scale upgrade operations bench-long soak sim tools e2e segments kubernetes debian interop kubo helia vuln golden ci demo
+.PHONY: dist macos deb image release units chart help build test test-all modules std quick unit unit-long real-time race checks simulator simulator-long histories single-fault-histories overlapping-histories life-histories processes lint tidy fuzz bench side-by-side transports capacity rehearsal growth aging crowd scale upgrade operations bench-long soak sim tools e2e segments segments-long kubernetes debian interop kubo helia vuln golden ci demo
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## /{printf "  %-10s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -343,13 +343,17 @@ POOL_TESTS = ^Test(Backfill|Copy|Positions|RestoredIndexer|UnobtainableRange|New
 # These test a handoff of ranges between members that copy, and the alignment of heights. Segments have neither.
 POOL_TESTS := $(POOL_TESTS)|^Test(ReplicaCountExcludesNewOwnerForOlderContent|ImportedHeightsFollowAnotherOwner)
 SEGMENT_POOL_TESTS = $(call tests-in,e2e/pool_segments_test.go)|^TestCommandsFindTheRightMember$$|^TestProviderIsDeletedAtAFormerOwner$$
+SEGMENT_SIMULATIONS = $(BASIC_SIMULATIONS)|^TestScripts$$/^(fork|drain|restored|frozen|unfrozen)-
 
-segments: export GOFLAGS += -tags=segments
-segments: ## test the unreleased format that has segments: single machines, and a few pools
+segments segments-long: export GOFLAGS += -tags=segments
+segments: ## test the unreleased format that has segments: single machines, a few pools, and some simulations
 	$(GO) vet ./store
 	$(UNIT) -parallel 8 -timeout 10m -short -skip '$(TIMED)$$|$(POOL_TESTS)' ./indexer ./ingest
 	@$(IN_WORKSPACE) $(TEST) $(E2E_FLAGS) -timeout 10m -parallel 6 -run '^TestKill|^TestFixturesOpen$$' .
 	@$(IN_WORKSPACE) $(TEST) $(E2E_FLAGS) -timeout 10m -parallel 6 -run '$(SEGMENT_POOL_TESTS)' .
+	@$(IN_WORKSPACE) GOGC=400 $(TEST) $(E2E_FLAGS) -timeout 20m -run '$(SEGMENT_SIMULATIONS)' ./sim -stall 10m
+
+segments-long: simulator simulator-long ## run all simulations with segments
 
 # These two run the go command in a network namespace, where it cannot download anything.
 kubernetes: modules ## test the Helm chart in a real two-node cluster; requires root, and micromamba to install the cluster's programs
