@@ -163,12 +163,32 @@ func (c *copier) copy(ctx context.Context, b *batch) error {
 	if err := m.hold(b.publishers); err != nil {
 		return err
 	}
+	if err := m.inheritSilence(ctx, b.url, b.publishers); err != nil {
+		return err
+	}
 	defer m.renewWants(b.publishers...) // a holder's cursor may have moved back, and an owner can get further items from the stream
 	source := remoteSource{m: m, url: b.url, received: func(postings int, next store.Hash) {
 		advance(&progress, postings, next)
 		c.progress.Store(new(progress))
 	}}
 	return m.cfg.Store.Copies.Copy(ctx, source, b.segments)
+}
+
+// inheritSilence takes over how long some publishers have been unresponsive for the source of a copy, so that hidden content stays hidden.
+func (m *Member) inheritSilence(ctx context.Context, url string, publishers []peer.ID) error {
+	for batch := range slices.Chunk(publishers, perMessage) {
+		var response reports
+		callCtx, cancel := context.WithTimeout(ctx, callTimeout)
+		err := m.call(callCtx, url+reportsPath, batch, &response)
+		cancel()
+		if err != nil {
+			return err
+		}
+		for _, publisher := range batch {
+			m.cfg.Liveness.Inherit(publisher, response.Silences[publisher])
+		}
+	}
+	return nil
 }
 
 // advance adds a page of postings to the progress of a copy. Hashes are uniformly distributed, so the next one shows how much is done.

@@ -72,7 +72,11 @@ func (m *Member) reportsOf(_ context.Context, publishers []peer.ID) (any, error)
 		return nil, store.ErrInvalid
 	}
 	response := reports{ID: m.cfg.Self, Zone: m.cfg.Zone, IsDamaged: m.cfg.IsDamaged(), Reports: make([]segment.Report, len(publishers))}
+	response.Silences = make(map[peer.ID]time.Duration)
 	for i, publisher := range publishers {
+		if silence := m.cfg.Liveness.Silence(publisher); silence > 0 {
+			response.Silences[publisher] = silence
+		}
 		if m.role(publisher) == 0 {
 			continue // the store may be about to delete what it still has
 		}

@@ -109,6 +109,7 @@ type reports struct {
 	Zone      string
 	IsDamaged bool
 	Reports   []segment.Report
+	Silences  map[peer.ID]time.Duration // how long the publishers that are unresponsive have been so
 }
 
 // pageRequest is the request at numbersPath and itemsPath.
