@@ -84,6 +84,9 @@ type Log struct {
 	Duty placement.Duty `json:",omitzero"`
 	// Replaces lists lost members whose content the log has again, even if under other names; see roleops.Census.
 	Replaces []peer.ID `json:",omitempty"`
+	// Superseded is set with Replaces. The items beyond these lengths have been stored again, but stay alive until the new ones have all of
+	// their replicas.
+	Superseded segment.Lengths `json:",omitempty"`
 	// Remains is what a reader needs to know if this member is lost.
 	Remains roleops.Remains `json:",omitzero"`
 }

@@ -37,8 +37,9 @@ type census struct {
 	// adopted has what each member had of each segment when its items were last adopted.
 	adopted map[memberSegment]segment.Holding
 	// replaced is when the reader started to store the items of the members in lost again. It is zero if it has not.
-	lost     []roleops.LostMember
-	replaced time.Time
+	lost       []roleops.LostMember
+	replaced   time.Time
+	superseded segment.Lengths // see admin.Log.Superseded
 }
 
 type memberSegment struct {
@@ -66,7 +67,7 @@ func (c *consulter) run(ctx context.Context) {
 			}
 		}
 		for _, cs := range c.censuses {
-			c.m.noteReplacement(cs.order.Publisher, cs.lost, cs.replaced)
+			c.m.noteReplacement(cs)
 		}
 	}
 }
@@ -76,7 +77,7 @@ func (c *consulter) update(orders map[peer.ID]roleops.Order) (due []*census) {
 	for publisher := range c.censuses {
 		if orders != nil && orders[publisher].Census == nil {
 			delete(c.censuses, publisher)
-			c.m.setReplaces(publisher, nil)
+			c.m.setReplacement(publisher, replacement{})
 		}
 	}
 	for publisher, order := range orders {
@@ -96,7 +97,7 @@ func (c *consulter) update(orders map[peer.ID]roleops.Order) (due []*census) {
 		}
 		if !reflect.DeepEqual(cs.lost, order.Census.Lost) {
 			cs.lost, cs.replaced = order.Census.Lost, time.Time{}
-			c.m.setReplaces(publisher, nil)
+			c.m.setReplacement(publisher, replacement{})
 		}
 		cs.order = order
 		if c.m.Duty(publisher) == placement.Read && !time.Now().Before(cs.notBefore) {
@@ -124,6 +125,9 @@ func (c *consulter) consult(ctx context.Context, pool *placement.Pool, cs *censu
 	isFirst := err == nil && len(cs.lost) > 0 && cs.replaced.IsZero()
 	if isFirst {
 		cs.replaced = time.Now()
+	}
+	if err == nil && len(cs.lost) > 0 {
+		cs.superseded, err = reader.Superseded(ctx, publisher, found.Available)
 	}
 	if isFirst || reader.Work(publisher) != before {
 		m.ingester.DutyChanged(publisher)

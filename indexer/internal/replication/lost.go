@@ -7,8 +7,8 @@ import (
 	"context"
 	"crypto/sha256"
 	"encoding/binary"
+	"reflect"
 	"slices"
-	"time"
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
@@ -20,9 +20,16 @@ import (
 	"github.com/signpost-index/signpost/internal/replicas/placement"
 )
 
-// noteReplacement reports lost members as replaced, if the log has everything up to a head that was fetched after the given time.
-func (m *Member) noteReplacement(publisher peer.ID, lost []roleops.LostMember, since time.Time) {
-	if since.IsZero() || m.ingester.Activity(publisher).Synced.Before(since) {
+// replacement has the values of admin.Log.Replaces and admin.Log.Superseded.
+type replacement struct {
+	members    []peer.ID
+	superseded segment.Lengths
+}
+
+// noteReplacement reports the lost members of a census as replaced, if the log has everything up to a head that was fetched since.
+func (m *Member) noteReplacement(cs *census) {
+	publisher, lost := cs.order.Publisher, cs.lost
+	if cs.replaced.IsZero() || m.ingester.Activity(publisher).Synced.Before(cs.replaced) {
 		return
 	}
 	failing, isAll := m.failingAds(publisher)
@@ -37,13 +44,16 @@ func (m *Member) noteReplacement(publisher peer.ID, lost []roleops.LostMember, s
 	if slices.ContainsFunc(failing, func(ad uint64) bool { return !slices.Contains(excused, ad) }) {
 		return
 	}
-	var replaced []peer.ID
+	var r replacement
 	for _, member := range lost {
 		if !member.HasUnknownItems || m.hasReadSameChain(publisher, member.Remains) {
-			replaced = append(replaced, member.ID)
+			r.members = append(r.members, member.ID)
 		}
 	}
-	m.setReplaces(publisher, replaced)
+	if len(r.members) > 0 {
+		r.superseded = cs.superseded
+	}
+	m.setReplacement(publisher, r)
 }
 
 // hasReadSameChain reports whether the log has all advertisements from which a lost member can have had items.
@@ -90,16 +100,16 @@ func (m *Member) failingAds(publisher peer.ID) (fingerprints []uint64, isAll boo
 	return fingerprints, isAll && unreadErr == nil && unstoredErr == nil
 }
 
-func (m *Member) setReplaces(publisher peer.ID, lost []peer.ID) {
+func (m *Member) setReplacement(publisher peer.ID, r replacement) {
 	m.mu.Lock()
 	c := m.chains[publisher]
-	isChange := c != nil && !slices.Equal(c.replaces, lost)
+	isChange := c != nil && !reflect.DeepEqual(c.replacement, r)
 	m.mu.Unlock()
-	if !isChange || len(lost) > 0 && m.cfg.Store.Sync() != nil { // the report must already have the new items
+	if !isChange || len(r.members) > 0 && m.cfg.Store.Sync() != nil { // the report must already have the new items
 		return
 	}
 	m.mu.Lock()
-	c.replaces = lost
+	c.replacement = r
 	m.mu.Unlock()
 	m.cfg.Store.ChangeLog.Note(publisher)
 }

@@ -102,11 +102,11 @@ type chain struct {
 	// isJoining is true while a new owner catches up with a log that other members have had for some time. It takes no items until then.
 	isJoining bool
 	// wantsItems is that of the last cursor. declined lists the segments of which it had none when that became true.
-	wantsItems bool
-	declined   []segment.ID
-	isFollowed bool      // see store.Stream.SetFollowed
-	updated    time.Time // when the last update arrived
-	replaces   []peer.ID // see admin.PublisherRole.Replaces
+	wantsItems  bool
+	declined    []segment.ID
+	isFollowed  bool      // see store.Stream.SetFollowed
+	updated     time.Time // when the last update arrived
+	replacement replacement
 }
 
 // New returns a Member that does nothing until Run is called.
@@ -380,7 +380,7 @@ func (m *Member) Describe(role *admin.PublisherRole) error {
 	log := &admin.Log{Report: report}
 	m.mu.Lock()
 	if c := m.chains[publisher]; c != nil {
-		log.Duty, log.Replaces = c.offer.Standing.Duty, c.replaces
+		log.Duty, log.Replaces, log.Superseded = c.offer.Standing.Duty, c.replacement.members, c.replacement.superseded
 	}
 	m.mu.Unlock()
 	log.Remains = roleops.Remains{Checkpoint: apiform.CID(reading.Checkpoint), Unreadable: m.unreadable(publisher)}

@@ -21,7 +21,7 @@ func compareLogs(others []Replica, needed Replica, scope Scope, wanted int) Resu
 			continue
 		}
 		if slices.Contains(r.Log.Replaces, needed.End.Indexer) {
-			required = placement.Logged(r.Log.Report)
+			required = placement.Without(placement.Logged(r.Log.Report), r.Log.Superseded)
 		}
 		if r.isIngesting() {
 			successors++

@@ -18,7 +18,7 @@ func coverageOfLogs(readings []Reading, numUnreported int) Judgement {
 		switch {
 		case r.Log == nil:
 		case !r.Silent:
-			responding = append(responding, r.Log.Report)
+			responding = append(responding, placement.Without(r.Log.Report, r.Log.Superseded))
 		case !slices.ContainsFunc(readings, replaces):
 			absent = append(absent, r.Log.Report)
 		}

@@ -91,3 +91,18 @@ func CaughtUp(owner, reader segment.Report) segment.Report {
 	owner.Segments[reader.Open] = h
 	return owner
 }
+
+// Without returns a report that does not list the items beyond some lengths. It leaves the other segments as they are.
+func Without(r segment.Report, beyond segment.Lengths) segment.Report {
+	if len(beyond) == 0 {
+		return r
+	}
+	r.Segments = maps.Clone(r.Segments)
+	for id, n := range beyond {
+		if h, ok := r.Segments[id]; ok {
+			h.Live, h.Needs = min(h.Live, n), min(h.Needs, n)
+			r.Segments[id] = h
+		}
+	}
+	return r
+}

@@ -147,6 +147,34 @@ func (r *Reader) Replace(ctx context.Context, publisher peer.ID, available segme
 	return nil
 }
 
+// Superseded returns the segments that have live items beyond available, if all of those have been stored again. The values are those of
+// available.
+func (r *Reader) Superseded(ctx context.Context, publisher peer.ID, available segment.Lengths) (segment.Lengths, error) {
+	superseded := make(segment.Lengths)
+	for _, s := range r.Logs.Segments(publisher) {
+		if s.Live.Last <= max(available[s.ID], s.Have) {
+			continue
+		}
+		after, isSuperseded := available[s.ID], true
+		err := r.inSteps(ctx, "examine the lost items of", publisher, func(t *tx) bool {
+			var live []*facts.Entry
+			live, after = t.LiveItemsAfter(s.ID, after)
+			isSuperseded = !slices.ContainsFunc(live, func(e *facts.Entry) bool {
+				items := t.Ad(e.Ad).Items
+				return t.Failed() || e.Migrated || items[len(items)-1].Name == e.Name
+			})
+			return after == 0 || !isSuperseded
+		})
+		if err != nil {
+			return nil, err
+		}
+		if isSuperseded {
+			superseded[s.ID] = available[s.ID]
+		}
+	}
+	return superseded, nil
+}
+
 // KillDuplicates kills the items of an addition that are older than one whose name is in replicated. That must have only names that have
 // all of their replicas (rule 4). Two readers can therefore not kill each other's items.
 func (r *Reader) KillDuplicates(ctx context.Context, publisher peer.ID, replicated segment.Lengths) error {
