@@ -80,7 +80,12 @@ func (t *Tx) isOutdatedConversion(e *facts.Entry) bool {
 	shown, known, err := engine.Get[rows.Provider](t.Rows.Batch, e.Provider.ID)
 	t.Fail(err)
 	isOther := known && shown.Last.Publisher != "" && shown.Last.Publisher != t.publisher
-	return isOther && e.Provider.LastAdTime != 0 && !shown.LastAdTime.Before(e.Provider.LastAdTime.Wall())
+	if !isOther || e.Provider.LastAdTime == 0 {
+		return false
+	}
+	// An entry without a position repeats the values of another publisher's, including the time.
+	order := shown.LastAdTime.Compare(e.Provider.LastAdTime.Wall())
+	return order > 0 || order == 0 && e.Provider.Last.Position.IsZero()
 }
 
 // Displaced returns the Registered and Extended entries that have lost to an entry of another segment during the transaction. The writer

@@ -83,6 +83,11 @@ func (t *tx) mergeRegistration(loser *facts.Provider) {
 	if t.Failed() {
 		return
 	}
+	// A converted store may have repeated another publisher's values. Positions do not show that if a reset has voided them.
+	if current.Last == (facts.Origin{}) && loser.Last != (facts.Origin{}) {
+		t.Write(facts.Entry{Op: facts.Registered, Provider: loser})
+		return
+	}
 	merged := *current
 	hasNewerAddrs := !slices.Equal(loser.Addrs, merged.Addrs) && t.prevails(loser.AddrsFrom, merged.AddrsFrom)
 	if hasNewerAddrs {
