@@ -14,8 +14,8 @@ const (
 	LeavingOwner
 )
 
-// Report is all that assigners and frontends know about one publisher's log at one member. It describes only durable state. The zero value
-// is the report of a member that has nothing.
+// Report is all that assigners and frontends know about one publisher's log at one member. Apart from Open, it describes only durable
+// state. The zero value is the report of a member that has nothing.
 type Report struct {
 	Role      Role     `json:",omitzero"`
 	Forgotten Time     `json:",omitzero"` // the segments that were born until then are void, and are not listed

@@ -238,6 +238,7 @@ func TestReportsShowOnlyDurableChanges(t *testing.T) {
 	report := func(o *owner) string {
 		report, err := o.reader.Logs.Report(c.publisher)
 		storetest.Must(t, err)
+		report.Open = segment.ID{} // it is not stored
 		return fmt.Sprintf("%+v", report)
 	}
 	store := func() {
