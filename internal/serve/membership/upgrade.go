@@ -16,6 +16,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/api"
+	"github.com/signpost-index/signpost/internal/base/advice"
 	"github.com/signpost-index/signpost/internal/base/wait"
 	"github.com/signpost-index/signpost/internal/cluster/protocol"
 	"github.com/signpost-index/signpost/internal/cluster/upgradegate"
@@ -105,15 +106,15 @@ func (m *Member) awaitUpgrade(ctx context.Context) error {
 			if m.cfg.Waiting != nil {
 				m.cfg.Waiting(upgradegate.Waiting)
 			}
-			m.cfg.Log.Warn("this machine cannot start yet: "+upgradegate.Waiting+"; "+removeFirst, "missing", names)
+			remove := m.cfg.setup().Complete(advice.PoolRemove.With()).String()
+			m.cfg.Log.Warn("this machine cannot start yet: "+upgradegate.Waiting+
+				"; if a machine is gone for good, remove it with "+remove+" while the others run the previous release", "missing", names)
 		}
 		if !wait.For(ctx, joinRetry) {
 			return ErrAwaitsUpgrade
 		}
 	}
 }
-
-const removeFirst = "if a machine is gone for good, remove it with signpost pool remove while the others run the previous release"
 
 // unlessAwaitingUpgrade gives the cause of the wait to commands, instead of passing them to h.
 func (m *Member) unlessAwaitingUpgrade(h http.Handler) http.Handler {
