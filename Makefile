@@ -342,6 +342,7 @@ e2e: tools ## run the process tests that the target processes omits: faults, bro
 POOL_TESTS = ^Test(Backfill|Copy|Positions|RestoredIndexer|UnobtainableRange|NewChainDoesNotClaim|HandoffThroughTheAssigner)
 # These test a handoff of ranges between members that copy, and the alignment of heights. Segments have neither.
 POOL_TESTS := $(POOL_TESTS)|^Test(ReplicaCountExcludesNewOwnerForOlderContent|ImportedHeightsFollowAnotherOwner)
+SINGLE_MACHINE_FIXTURES = ^(killed|snapshot|frozen|imported|relayed|serve)$$
 SEGMENT_POOL_TESTS = $(call tests-in,e2e/pool_segments_test.go)|^TestCommandsFindTheRightMember$$|^TestProviderIsDeletedAtAFormerOwner$$
 SEGMENT_SIMULATIONS = $(BASIC_SIMULATIONS)|^TestScripts$$/^(fork|drain|restored|frozen|unfrozen)-
 
@@ -349,11 +350,12 @@ segments segments-long: export GOFLAGS += -tags=segments
 segments: ## test the unreleased format that has segments: single machines, a few pools, and some simulations
 	$(GO) vet ./store
 	$(UNIT) -parallel 8 -timeout 10m -short -skip '$(TIMED)$$|$(POOL_TESTS)' ./indexer ./ingest
-	@$(IN_WORKSPACE) $(TEST) $(E2E_FLAGS) -timeout 10m -parallel 6 -run '^TestKill|^TestFixturesOpen$$' .
+	@$(IN_WORKSPACE) $(TEST) $(E2E_FLAGS) -timeout 10m -parallel 6 -run '^TestKill|^TestFixturesOpen$$/./$(SINGLE_MACHINE_FIXTURES)|^TestFixturesOpen$$/^1093accc$$/^pool$$' .
 	@$(IN_WORKSPACE) $(TEST) $(E2E_FLAGS) -timeout 10m -parallel 6 -run '$(SEGMENT_POOL_TESTS)' .
 	@$(IN_WORKSPACE) GOGC=400 $(TEST) $(E2E_FLAGS) -timeout 20m -run '$(SEGMENT_SIMULATIONS)' ./sim -stall 10m
 
-segments-long: simulator simulator-long ## run all simulations with segments
+segments-long: simulator simulator-long ## run all simulations with segments, and migrate all fixtures
+	@$(IN_WORKSPACE) $(TEST) $(E2E_FLAGS) -timeout 20m -parallel 3 -run '^TestFixturesOpen$$' .
 
 # These two run the go command in a network namespace, where it cannot download anything.
 kubernetes: modules ## test the Helm chart in a real two-node cluster; requires root, and micromamba to install the cluster's programs
