@@ -350,7 +350,7 @@ segments segments-long: export GOFLAGS += -tags=segments
 segments: ## test the unreleased format that has segments: single machines, a few pools, and some simulations
 	$(GO) vet ./store
 	$(UNIT) -parallel 8 -timeout 10m -short -skip '$(TIMED)$$|$(POOL_TESTS)' ./indexer ./ingest
-	@$(IN_WORKSPACE) $(TEST) $(E2E_FLAGS) -timeout 10m -parallel 6 -run '^TestKill|^TestFixturesOpen$$/./$(SINGLE_MACHINE_FIXTURES)|^TestFixturesOpen$$/^1093accc$$/^pool$$' .
+	@$(IN_WORKSPACE) $(TEST) $(E2E_FLAGS) -timeout 10m -parallel 6 -run '^TestKill|^TestFixturesOpen$$/./$(SINGLE_MACHINE_FIXTURES)' .
 	@$(IN_WORKSPACE) $(TEST) $(E2E_FLAGS) -timeout 10m -parallel 6 -run '$(SEGMENT_POOL_TESTS)' .
 	@$(IN_WORKSPACE) GOGC=400 $(TEST) $(E2E_FLAGS) -timeout 20m -run '$(SEGMENT_SIMULATIONS)' ./sim -stall 10m
 
