@@ -63,10 +63,14 @@ func (t *tx) follow(have segment.Lengths, entries []facts.Entry, progress *facts
 }
 
 // mergeDisplaced writes those values again that have lost to the values of older advertisements.
+//
+// The log no longer has the displaced entries, so the other owners may never see them. An owner that has withdrawn its log therefore renews
+// its promise. The planner asks it to withdraw again.
 func (t *tx) mergeDisplaced() {
-	if len(t.Displaced()) == 0 || !t.MayWrite() {
+	if len(t.Displaced()) == 0 || t.Head.IsHolder {
 		return
 	}
+	t.Head.IsLeaving = false
 	t.Flush()
 	for _, loser := range t.Displaced() {
 		if loser.Op == facts.Registered {

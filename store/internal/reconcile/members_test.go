@@ -119,6 +119,11 @@ func TestHolderDoesNotGrow(t *testing.T) {
 
 // TestConcurrentReadersKeepTheNewestAddresses lets the reader that writes last see only an older part of the chain.
 func TestConcurrentReadersKeepTheNewestAddresses(t *testing.T) {
+	t.Run("both stay", func(t *testing.T) { testConcurrentAddresses(t, false) })
+	t.Run("the other one is leaving", func(t *testing.T) { testConcurrentAddresses(t, true) })
+}
+
+func testConcurrentAddresses(t *testing.T, isLeaving bool) {
 	synctest.Test(t, func(t *testing.T) {
 		first := openMachine(t, vfs.NewCrashableMem(), engine.Tuning{})
 		second := openMachine(t, vfs.NewCrashableMem(), engine.Tuning{})
@@ -129,6 +134,9 @@ func TestConcurrentReadersKeepTheNewestAddresses(t *testing.T) {
 		first.settle(c)
 		time.Sleep(time.Second)
 		second.poll(c, old, 100)
+		if isLeaving {
+			first.must(first.Logs.WithdrawLog(c.publisher))
+		}
 
 		for range 2 {
 			first.must(first.s.Sync(), second.s.Sync())

@@ -255,7 +255,7 @@ func (p *pool) deleteApproved(n *node, c *chain) {
 	}
 	if approval.DropLog {
 		p.log(n, "drop the log of %s", string(c.publisher))
-		n.tolerate(n.Logs.DropLog(c.publisher), factlog.ErrBusy)
+		n.tolerate(n.Logs.DropLog(c.publisher), factlog.ErrBusy, factlog.ErrPromised)
 	}
 	if approval.KeepLog {
 		p.log(n, "keep the log of %s", string(c.publisher))
