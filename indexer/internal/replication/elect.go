@@ -27,6 +27,24 @@ func (m *Member) reconsiderAll() {
 	}
 }
 
+// suspendElections postpones the elections for some publishers until its result is called. The store shows a new role before the chain has
+// its new state, and an election in between would neither wait for the other owners nor adopt. The caller must hold roleChanges.
+func (m *Member) suspendElections(publishers []peer.ID) (resume func()) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for _, publisher := range publishers {
+		m.suspended[publisher] = true
+	}
+	return func() {
+		m.mu.Lock()
+		defer m.mu.Unlock()
+		for _, publisher := range publishers {
+			delete(m.suspended, publisher)
+			m.reconsider(publisher)
+		}
+	}
+}
+
 // runElections keeps the standing for each publisher current, until ctx ends.
 func (m *Member) runElections(ctx context.Context) {
 	for {
@@ -72,6 +90,10 @@ func (m *Member) elect(publisher peer.ID) {
 	next := m.observe(publisher, role)
 
 	m.mu.Lock()
+	if m.suspended[publisher] {
+		m.mu.Unlock()
+		return
+	}
 	c := m.chains[publisher]
 	if c == nil {
 		c = &chain{offer: offer{Publisher: publisher, IsEnded: true}}

@@ -81,6 +81,7 @@ type Member struct {
 	chains      map[peer.ID]*chain
 	undecided   map[peer.ID]bool // the publishers whose standing must be computed again
 	unadopted   map[peer.ID]bool // includes those whose chain.awaitsAdoption is true
+	suspended   map[peer.ID]bool // see suspendElections
 	links       map[peer.ID]*link
 	feeds       map[*feed]bool
 	orders      map[peer.ID]roleops.Order
@@ -116,7 +117,7 @@ func New(cfg Config) *Member {
 		cfg: cfg, logs: cfg.Store.Reader.Logs, scans: make(chan struct{}, maxScans),
 		electSoon: signal(), linkSoon: signal(), copySoon: signal(), dropSoon: signal(), consultSoon: signal(),
 		chains: make(map[peer.ID]*chain), undecided: make(map[peer.ID]bool), unadopted: make(map[peer.ID]bool),
-		links: make(map[peer.ID]*link), feeds: make(map[*feed]bool),
+		suspended: make(map[peer.ID]bool), links: make(map[peer.ID]*link), feeds: make(map[*feed]bool),
 	}
 	m.copier.m = m
 	return m
@@ -233,6 +234,7 @@ func (m *Member) Own(publishers []peer.ID) []error {
 	for i, publisher := range publishers {
 		before[i] = m.role(publisher)
 	}
+	defer m.suspendElections(publishers)()
 	errs := m.cfg.Store.Own(publishers)
 	for i, publisher := range publishers {
 		if errs[i] != nil {
@@ -249,10 +251,6 @@ func (m *Member) Own(publishers []peer.ID) []error {
 			c.notBefore, c.expectsOwnerUntil = time.Now().Add(newOwnerPause), time.Now().Add(assignedWithin)
 		}
 		m.mu.Lock()
-		if elected := m.chains[publisher]; elected != nil {
-			// An election may have seen the new role already. The feeds ignore the wants that answer its offer while that seems ended.
-			c.offer, c.isFollowed = elected.offer, elected.isFollowed
-		}
 		c.isJoining = c.awaitsAdoption || m.hasEstablishedOwner(publisher)
 		m.chains[publisher], m.unadopted[publisher] = c, true
 		m.mu.Unlock()
