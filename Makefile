@@ -344,7 +344,7 @@ POOL_TESTS = ^Test(Backfill|Copy|Positions|RestoredIndexer|UnobtainableRange|New
 POOL_TESTS := $(POOL_TESTS)|^Test(ReplicaCountExcludesNewOwnerForOlderContent|ImportedHeightsFollowAnotherOwner)
 SINGLE_MACHINE_FIXTURES = ^(killed|snapshot|frozen|imported|relayed|serve)$$
 SEGMENT_POOL_TESTS = $(call tests-in,e2e/pool_segments_test.go)|^TestCommandsFindTheRightMember$$|^TestProviderIsDeletedAtAFormerOwner$$
-SEGMENT_SIMULATIONS = $(BASIC_SIMULATIONS)|^TestScripts$$/^(fork|drain|restored|frozen|unfrozen)-
+SEGMENT_SIMULATIONS = $(BASIC_SIMULATIONS)|$(call tests-in,e2e/sim/scenario_reader_test.go)|^TestScripts$$/^(fork|drain|restored|frozen|unfrozen)-
 
 segments segments-long: export GOFLAGS += -tags=segments
 segments: ## test the unreleased format that has segments: single machines, a few pools, and some simulations
