@@ -209,6 +209,18 @@ func TestProviderOutlivesItsLastPublisher(t *testing.T) {
 	first.check()
 }
 
+func TestProviderWithThreePublishers(t *testing.T) {
+	w, first := newSingleChain(t)
+	second, third := w.newChain("second", first.provider), w.newChain("third", first.provider)
+	first.ingest(facts.Addition, "x")
+	second.ingest(facts.Addition, "y")
+	third.ingest(facts.Addition, "z")
+	w.convert()
+	if p, ok, err := records.On(w.s).Provider(first.provider); err != nil || !ok || p.Publisher != third.publisher {
+		t.Fatalf("got %+v, %v, %v; want the provider with its last publisher", p, ok, err)
+	}
+}
+
 func TestSharedChainOutlivesItsFirstPublisher(t *testing.T) {
 	w, first := newSingleChain(t)
 	shared := *first.ingest(facts.Addition, "x")

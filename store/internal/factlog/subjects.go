@@ -1,6 +1,7 @@
 package factlog
 
 import (
+	"cmp"
 	"errors"
 	"slices"
 
@@ -63,29 +64,33 @@ func (t *Tx) applySubject(e *entry) {
 		current.deleted = true
 	}
 	t.Fail(t.Rows.Set(key, rows.Encode(&e.local)))
-	if !t.isOutdatedConversion(&e.Entry) {
-		t.project(t.publisher, &e.Entry)
+	shown := loggedEntry{&e.Entry, t.publisher}
+	// The members of a migrating pool receive the logs of different publishers in any order.
+	if !t.isConverting && isConvertedRegistration(&e.Entry) {
+		shown = slices.MaxFunc(append([]loggedEntry{shown}, t.otherSubjects(key)...), compareRegistrations)
 	}
+	t.project(shown.publisher, shown.Entry)
 }
 
-// isOutdatedConversion reports whether an entry is the registration of an old store, and the registry has a later one of another publisher.
-// The members of a migrating pool receive the logs of different publishers in any order.
-func (t *Tx) isOutdatedConversion(e *facts.Entry) bool {
+// isConvertedRegistration reports whether an entry has a provider's values from a store of an older format.
+func isConvertedRegistration(e *facts.Entry) bool {
 	if e.Op != facts.Registered {
 		return false
 	}
-	if _, isInherited := rows.LedgerOf(e.Provider.Last.Position); !isInherited && !e.Provider.Last.Position.IsZero() {
-		return false
+	_, isInherited := rows.LedgerOf(e.Provider.Last.Position)
+	return isInherited || e.Provider.Last == facts.Origin{}
+}
+
+// compareRegistrations orders the registrations of a provider by the time of their last advertisements. One without an origin only repeats
+// the values of another publisher's, and so precedes all others.
+func compareRegistrations(a, b loggedEntry) int {
+	switch isRepeated := a.Provider.Last == (facts.Origin{}); {
+	case isRepeated == (b.Provider.Last == facts.Origin{}):
+		return cmp.Compare(a.Provider.LastAdTime, b.Provider.LastAdTime)
+	case isRepeated:
+		return -1
 	}
-	shown, known, err := engine.Get[rows.Provider](t.Rows.Batch, e.Provider.ID)
-	t.Fail(err)
-	isOther := known && shown.Last.Publisher != "" && shown.Last.Publisher != t.publisher
-	if !isOther || e.Provider.LastAdTime == 0 {
-		return false
-	}
-	// An entry without a position repeats the values of another publisher's, including the time.
-	order := shown.LastAdTime.Compare(e.Provider.LastAdTime.Wall())
-	return order > 0 || order == 0 && e.Provider.Last.Position.IsZero()
+	return 1
 }
 
 // Displaced returns the Registered and Extended entries that have lost to an entry of another segment during the transaction. The writer
@@ -157,7 +162,7 @@ func (t *Tx) otherSubjects(key []byte) (others []loggedEntry) {
 	t.Fail(err)
 	t.Fail(engine.ScanPrefix(t.reader, rows.SubjectPrefix(own.Op, own.Context), func(k, _ []byte) error {
 		key, err := rows.ParseLogKey(k)
-		if err != nil {
+		if err != nil || key.Publisher == own.Publisher {
 			return err
 		}
 		publisher, err := t.store.s.Peers.Name(t.reader, key.Publisher)

@@ -46,8 +46,10 @@ type Tx struct {
 	backdated time.Time // replaces the wall clock, unless it is zero
 	moved     int       // the advertisements that Context.settle has moved
 	readOnly  bool      // the contexts stay as they are on disk
-	displaced []*facts.Entry
-	err       error
+	// isConverting is true if the batch may have changes to other logs, which cannot be read until it is committed.
+	isConverting bool
+	displaced    []*facts.Entry
+	err          error
 
 	segments map[uint32]*rows.Segment // those that the transaction has changed; nil if it has deleted one
 	entries  cache[rows.LogName, *entry]
@@ -105,8 +107,8 @@ func (t *Tx) Tick() segment.Time {
 	return t.clock
 }
 
-// Backdate makes the transaction write its entries as if the wall clock showed the given time.
-func (t *Tx) Backdate(wall time.Time) { t.backdated = wall }
+// Backdate makes the transaction write its entries as if the wall clock showed the given time. It is for the conversion of a store.
+func (t *Tx) Backdate(wall time.Time) { t.backdated, t.isConverting = wall, true }
 
 // MayWrite reports whether the store is an owner that promises to keep the log.
 func (t *Tx) MayWrite() bool { return !t.Head.IsHolder && !t.Head.IsLeaving }
