@@ -63,14 +63,10 @@ func (t *tx) follow(have segment.Lengths, entries []facts.Entry, progress *facts
 }
 
 // mergeDisplaced writes those values again that have lost to the values of older advertisements.
-//
-// The log no longer has the displaced entries, so the other owners may never see them. An owner that has withdrawn its log therefore renews
-// its promise. The planner asks it to withdraw again.
 func (t *tx) mergeDisplaced() {
 	if len(t.Displaced()) == 0 || t.Head.IsHolder {
 		return
 	}
-	t.Head.IsLeaving = false
 	t.Flush()
 	for _, loser := range t.Displaced() {
 		if loser.Op == facts.Registered {
@@ -81,6 +77,13 @@ func (t *tx) mergeDisplaced() {
 	}
 }
 
+// rewrite writes the values of a displaced entry. The log no longer has that entry, so the other owners may never see it. An owner that has
+// withdrawn its log therefore renews its promise, and the planner asks it to withdraw again.
+func (t *tx) rewrite(e facts.Entry) {
+	t.Head.IsLeaving = false
+	t.Write(e)
+}
+
 // mergeRegistration keeps those parts of a displaced registration that come from newer advertisements than the log's.
 func (t *tx) mergeRegistration(loser *facts.Provider) {
 	current := t.Registration(loser.ID)
@@ -89,7 +92,7 @@ func (t *tx) mergeRegistration(loser *facts.Provider) {
 	}
 	// A converted store may have repeated another publisher's values. Positions do not show that if a reset has voided them.
 	if current.Last == (facts.Origin{}) && loser.Last != (facts.Origin{}) {
-		t.Write(facts.Entry{Op: facts.Registered, Provider: loser})
+		t.rewrite(facts.Entry{Op: facts.Registered, Provider: loser})
 		return
 	}
 	merged := *current
@@ -102,7 +105,7 @@ func (t *tx) mergeRegistration(loser *facts.Provider) {
 		merged.LastAd, merged.LastAdTime, merged.Last = loser.LastAd, loser.LastAdTime, loser.Last
 	}
 	if hasNewerAddrs || hasNewerAd {
-		t.Write(facts.Entry{Op: facts.Registered, Provider: &merged})
+		t.rewrite(facts.Entry{Op: facts.Registered, Provider: &merged})
 	}
 }
 
@@ -113,7 +116,7 @@ func (t *tx) mergeExtension(loser *facts.Extension) {
 	}
 	differs := loser.Override != current.Override || !reflect.DeepEqual(loser.Providers, current.Providers)
 	if differs && t.prevails(loser.From, current.From) {
-		t.Write(facts.Entry{Op: facts.Extended, Extension: loser})
+		t.rewrite(facts.Entry{Op: facts.Extended, Extension: loser})
 	}
 }
 
@@ -122,6 +125,7 @@ func (t *tx) mergeExtension(loser *facts.Extension) {
 func (t *tx) prevails(loser, winner facts.Origin) bool {
 	lost, won := t.PositionOf(loser), t.PositionOf(winner)
 	if !lost.IsZero() && !won.IsZero() && t.Head.Queued[rows.Misplaced] > 0 {
+		t.Head.IsLeaving = false // see rewrite
 		t.readAgain()
 		return false
 	}
