@@ -134,7 +134,9 @@ func (m *Member) decide(c *chain, standing *placement.Standing) (isFollowed bool
 	isCurrent := true
 	for id, l := range m.links {
 		if log := l.logs[publisher]; log != nil {
-			others = append(others, placement.Candidate{ID: id, Standing: log.offer.Standing})
+			other := placement.Candidate{ID: id, Standing: log.offer.Standing}
+			other.IsStuck = other.IsStuck && time.Since(log.stuckSince) >= helpPause
+			others = append(others, other)
 			isCurrent = isCurrent && log.isCurrent
 		}
 		isCurrent = isCurrent && l.isKnown

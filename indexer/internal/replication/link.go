@@ -30,6 +30,9 @@ const (
 	retryPause = 500 * time.Millisecond
 	// startingFor is how long an owner that has just offered a log is expected to become ready.
 	startingFor = time.Second
+	// helpPause is how long an owner waits before it helps a stuck reader. That one's last entries follow its offer, and the helper would
+	// otherwise fetch their items again.
+	helpPause = 500 * time.Millisecond
 )
 
 // link is the connection on which this member follows another. Member.mu guards the fields that change.
@@ -58,6 +61,8 @@ type offeredLog struct {
 	// number and cursor are those of the want that awaits its update. The number is 0 if there is none.
 	number uint64
 	cursor store.StreamCursor
+	// stuckSince is when the offers started to have Standing.IsStuck.
+	stuckSince time.Time
 	// isCurrent is true if the last update has left nothing to get.
 	isCurrent bool
 }
@@ -393,6 +398,10 @@ func (l *link) noteOffer(o offer) error {
 	case o.IsEnded:
 		delete(l.logs, o.Publisher)
 	case log != nil && log.offer.IsUnnamed == o.IsUnnamed:
+		if o.Standing.IsStuck && !log.offer.Standing.IsStuck {
+			log.stuckSince = time.Now()
+			time.AfterFunc(helpPause, func() { m.ActivityChanged(o.Publisher) })
+		}
 		log.offer, log.offered = o, time.Now()
 	case len(l.logs) == maxPublishers:
 		return errors.New("it offers too many logs")

@@ -1,9 +1,9 @@
 package replication
 
-// Reports estimate the size that items have once the index has compacted their postings. Until then, they take up to
-// uncompactedFactor times as much, but that concerns at most the newest uncompactedBytes of them.
+// Reports estimate the size that items have once the index has compacted their postings. Until then, they take about twice as
+// much, but that concerns at most the newest uncompactedBytes of them. uncompactedFactor includes a margin for their rows.
 const (
-	uncompactedFactor = 2.5
+	uncompactedFactor = 2.25
 	uncompactedBytes  = 256 << 20
 )
 
