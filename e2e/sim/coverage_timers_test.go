@@ -31,6 +31,7 @@ var timerCoverage = map[string]coverage{
 	"internal/cluster/checkin.downRetention": byStep(`wait 70m`),
 
 	"indexer/internal/backfill.maxStuckBackoff":  eightHours,
+	"assigner/internal/pool.longest":             isLimit,
 	"store/internal/transfer.maxSealPause":       isLimit,
 	"indexer/internal/growth.longTerm":           eightHours,
 	"ingest.AdRetryMax":                          eightHours,

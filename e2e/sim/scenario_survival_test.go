@@ -37,7 +37,7 @@ func TestSurvivalNamesItsObstacle(t *testing.T) {
 		w.awaitSurvival(10*time.Second, survives)
 
 		w.do("cut i2 publishers; cut i2 i1; publish p1 2; wait 5s; die p1; wait 25s")
-		report := w.awaitSurvival(0, "not survive.* has 3 of the 5 advertisements")
+		report := w.awaitSurvival(0, "not survive.* "+lagText("has 3 of the 5 advertisements"))
 		if !slices.ContainsFunc(report.Conditions, func(c health.Condition) bool { return c.Code == health.ReplicaBehind }) {
 			t.Errorf("got the conditions %v, want %s", report.Conditions, health.ReplicaBehind)
 		}
@@ -61,7 +61,7 @@ func TestSurvivalIsNotClaimedWhileAnEmptyDiskFills(t *testing.T) {
 			w.awaitSurvival(0, "not survive")
 			time.Sleep(2 * time.Second)
 		}
-		w.awaitSurvival(0, `has \d+ of the \d+ advertisements`)
+		w.awaitSurvival(0, lagText(`has \d+ of the 30 advertisements`))
 		w.do("mend i1")
 		w.awaitSurvival(2*time.Minute, "^the pool would survive")
 	})
@@ -80,4 +80,12 @@ func TestPublisherThatHangsUpKeepsThePoolHealthy(t *testing.T) {
 		w.do("publish p1 3; wait 20s; publish p1 3; withdraw p1 1; withdraw p1 3; publish p1 2; wait 30s")
 		w.must(expect(w.healthy(), "the pool is not healthy"))
 	})
+}
+
+// lagText returns the pattern of the words for a replica that is behind, given the pattern for a pool without segments.
+func lagText(ofRanges string) string {
+	if protocol.Segments {
+		return `has not applied the last \d+ entries`
+	}
+	return ofRanges
 }

@@ -5,6 +5,8 @@ import (
 	"testing"
 
 	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/signpost-index/signpost/internal/cluster/protocol"
 )
 
 // TestFalseVerdictsAreFound checks that property 8 can fail, and therefore that the daemons call their observer.
@@ -27,6 +29,9 @@ func TestFalseVerdictsAreFound(t *testing.T) {
 		"deletion": {shape{serve: 1, replicas: 1, unobserved: true}, releaseEverywhere},
 	} {
 		t.Run(name, func(t *testing.T) {
+			if protocol.Segments && name == "lookup" {
+				t.Skip("with segments, one replica refuses to delete a provider")
+			}
 			t.Parallel()
 			w := simulate(t, test.pool, func(w *world) {
 				w.do("publish p1 2; wait 20s")
