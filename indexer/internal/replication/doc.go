@@ -2,6 +2,7 @@
 // the indexer reads a chain, and carries out the assigner's orders. doc/engineers/segments.md describes the design.
 //
 //	link.go     the connection on which this member follows another; feed.go is its other end
+//	want.go     what this member asks for on a link; receive.go handles the answers
 //	detour.go   reaching a member through a third one
 //	elect.go    which owner reads a chain
 //	copy.go     copying segments; source.go is the other end
