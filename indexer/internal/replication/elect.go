@@ -173,10 +173,12 @@ func (m *Member) decide(c *chain, standing *placement.Standing) (isFollowed bool
 	return slices.ContainsFunc(others, func(other placement.Candidate) bool { return other.HasRoom })
 }
 
-// reconcile does the work that other writers' entries have left for the reader, and that needs nothing from the publisher.
+// reconcile does the work that other writers' entries have left for the reader, and that needs nothing from the publisher. That includes
+// the checkpoint: only a reader advances it, so an owner that has stopped reading can pass on one that is older than its log.
 func (m *Member) reconcile(publisher peer.ID) {
 	reader := m.cfg.Store.Reader
-	if m.Duty(publisher) != placement.Read || !reader.Work(publisher).IsLocal {
+	reading := reader.Reading(publisher)
+	if m.Duty(publisher) != placement.Read || !reader.Work(publisher).IsLocal && reading.Checkpoint == reading.Newest {
 		return
 	}
 	// This is only the first step. The store's background task takes the others, and repeats them after a failure.

@@ -101,9 +101,14 @@ func (l *link) apply(ctx context.Context, u *update) {
 	}
 
 	advances := u.Content.Advances(cursor)
-	hasProgress := u.Content.Progress != nil && !u.Content.Progress.Equal(cursor.Progress)
+	isCurrent := !advances || u.Content.Progress != nil
+	// After two owners have read concurrently, the one that follows can have all entries but an older head. The reader therefore accepts
+	// another member's progress only together with new entries, after which it fetches the head again.
+	if len(u.Content.Entries) == 0 && m.Duty(publisher) == placement.Read {
+		u.Content.Progress = nil
+	}
 	var err error
-	if advances || hasProgress && m.Duty(publisher) != placement.Read {
+	if advances || u.Content.Progress != nil && !u.Content.Progress.Equal(cursor.Progress) {
 		err = m.applyUpdate(ctx, publisher, cursor, &u.Content)
 	}
 
@@ -116,7 +121,7 @@ func (l *link) apply(ctx context.Context, u *update) {
 	if c := m.chains[publisher]; c != nil && c.wantsItems && !cursor.WantsItems {
 		l.renewLater(publisher) // the store has refused items for a moment
 	}
-	if isCurrent := !advances || u.Content.Progress != nil; isCurrent != log.isCurrent && !u.IsReminder {
+	if isCurrent != log.isCurrent && !u.IsReminder {
 		log.isCurrent = isCurrent
 		m.reconsider(publisher)
 	}
