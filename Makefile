@@ -48,7 +48,7 @@ export SOURCE_DATE_EPOCH ?= $(shell git log -1 --format=%ct 2>/dev/null || echo 
 
 MAKEFLAGS += --no-print-directory
 .DEFAULT_GOAL := help
-.PHONY: dist macos deb image release units chart help build test test-all modules std quick unit unit-long real-time race checks simulator simulator-long histories single-fault-histories overlapping-histories life-histories processes lint tidy fuzz bench side-by-side transports capacity rehearsal growth aging crowd scale upgrade operations bench-long soak sim tools e2e segments segments-long kubernetes debian interop kubo helia vuln golden ci demo
+.PHONY: dist macos deb image release units chart help build test test-all modules std quick unit unit-long real-time race checks simulator simulator-long histories single-fault-histories overlapping-histories life-histories processes lint tidy fuzz bench side-by-side transports capacity rehearsal growth aging crowd scale upgrade operations bench-long soak sim tools e2e kubernetes debian interop kubo helia vuln golden ci demo
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## /{printf "  %-10s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -112,7 +112,7 @@ CPUS = $(shell getconf _NPROCESSORS_ONLN)
 #   - With -trimpath, the cache also serves other clones.
 #   - Version control stamps are off because git refuses to read another user's checkout.
 SAME_FLAGS = build std quick lint unit unit-long race checks simulator simulator-long single-fault-histories overlapping-histories \
-  life-histories processes e2e segments kubernetes debian interop golden scale side-by-side rehearsal crowd upgrade operations
+  life-histories processes e2e kubernetes debian interop golden scale side-by-side rehearsal crowd upgrade operations
 $(SAME_FLAGS): export CGO_ENABLED := 0
 $(SAME_FLAGS): export GOFLAGS += -buildvcs=false -trimpath -gcflags=all=-dwarf=false
 race: export CGO_ENABLED := 1
@@ -133,7 +133,7 @@ UNIT = GOGC=400 $(TEST) -p $$((2 * $(CPUS)))
 WORKSPACE    = bin/go.work
 IN_WORKSPACE = cd e2e && export GOWORK='$(CURDIR)/$(WORKSPACE)' &&
 E2E_FLAGS    = -exec 'env -u GOWORK' -count 1
-quick lint checks simulator simulator-long single-fault-histories overlapping-histories life-histories processes e2e segments: $(WORKSPACE)
+quick lint checks simulator simulator-long single-fault-histories overlapping-histories life-histories processes e2e: $(WORKSPACE)
 
 $(WORKSPACE): go.mod
 	@mkdir -p bin
@@ -175,7 +175,6 @@ real-time: # run the remaining tests on the real clock, one stage at a time, so 
 	@$(MAKE) race
 	@$(MAKE) e2e
 	@$(MAKE) interop
-	@$(MAKE) segments
 
 modules: # download all modules up front, which takes a third of the time of fetching them during builds
 	@$(GO) mod download
@@ -287,7 +286,6 @@ crowd: ## disturb one and three machines for ten minutes each with careless publ
 
 scale: ## model a very large index with a dense slice, sparse page files, and a provider with RECORDS records
 	$(TEST) -run '^$$' -bench DenseSlice -benchtime 1x -cpu 1 ./store/internal/postings
-	$(TEST) -run '^$$' -bench MergeOfOneAd -benchtime 1x -cpu 1 ./store/internal/merge
 	cd e2e/bench && SIGNPOST_BENCH=1 SIGNPOST_BENCH_RECORDS=$(RECORDS) $(TEST) -count 1 -timeout 0 -run '^TestBenchScale' -v .
 
 # build-older builds bin/signpost-older from the commit in its argument.
@@ -329,33 +327,15 @@ soak: tools kubo ## run the long forms of all tests, all unit tests under the ra
 	@$(MAKE) debian
 	@$(MAKE) kubernetes
 
-sim: ## simulate full-size pools in virtual time, for the tables and plots of doc/reference/scale.md
-	SIGNPOST_SOAK=1 $(GO) test -count 1 -timeout 2h -v ./assigner/internal/plansim -plots $(CURDIR)/doc/reference
+sim: ## simulate full-size pools in virtual time, and write their plots to bin
+	@mkdir -p bin
+	SIGNPOST_SOAK=1 $(GO) test -count 1 -timeout 2h -v ./assigner/internal/plansim -plots $(CURDIR)/bin
 
 tools: ## install the programs that e2e needs, or print how to: Chromium, curl, nginx, HAProxy, promtool; as root, also iproute2 and nftables
 	@e2e/scripts/tools.sh
 
 e2e: tools ## run the process tests that the target processes omits: faults, browsers, proxies, packaging
 	@$(IN_WORKSPACE) $(TEST) $(E2E_FLAGS) -timeout 30m -parallel 8 -skip '$(PROCESS_TESTS)' .
-
-# With segments, an indexer cannot copy from another one yet. These tests of package indexer need that.
-POOL_TESTS = ^Test(Backfill|Copy|Positions|RestoredIndexer|UnobtainableRange|NewChainDoesNotClaim|HandoffThroughTheAssigner)
-# These test a handoff of ranges between members that copy, and the alignment of heights. Segments have neither.
-POOL_TESTS := $(POOL_TESTS)|^Test(ReplicaCountExcludesNewOwnerForOlderContent|ImportedHeightsFollowAnotherOwner)
-SINGLE_MACHINE_FIXTURES = ^(killed|snapshot|frozen|imported|relayed|serve)$$
-SEGMENT_POOL_TESTS = $(call tests-in,e2e/pool_segments_test.go)|^TestCommandsFindTheRightMember$$|^TestProviderIsDeletedAtAFormerOwner$$
-SEGMENT_SIMULATIONS = $(BASIC_SIMULATIONS)|$(call tests-in,e2e/sim/scenario_reader_test.go)|^TestScripts$$/^(fork|drain|restored|frozen|unfrozen)-
-
-segments segments-long: export GOFLAGS += -tags=segments
-segments: ## test the unreleased format that has segments: single machines, a few pools, and some simulations
-	$(GO) vet ./store
-	$(UNIT) -parallel 8 -timeout 10m -short -skip '$(TIMED)$$|$(POOL_TESTS)' ./indexer ./ingest
-	@$(IN_WORKSPACE) $(TEST) $(E2E_FLAGS) -timeout 10m -parallel 6 -run '^TestKill|^TestFixturesOpen$$/./$(SINGLE_MACHINE_FIXTURES)' .
-	@$(IN_WORKSPACE) $(TEST) $(E2E_FLAGS) -timeout 10m -parallel 6 -run '$(SEGMENT_POOL_TESTS)' .
-	@$(IN_WORKSPACE) GOGC=400 $(TEST) $(E2E_FLAGS) -timeout 20m -run '$(SEGMENT_SIMULATIONS)' ./sim -stall 10m
-
-segments-long: simulator simulator-long ## run all simulations with segments, and migrate all fixtures
-	@$(IN_WORKSPACE) $(TEST) $(E2E_FLAGS) -timeout 20m -parallel 3 -run '^TestFixturesOpen$$' .
 
 # These two run the go command in a network namespace, where it cannot download anything.
 kubernetes: modules ## test the Helm chart in a real two-node cluster; requires root, and micromamba to install the cluster's programs

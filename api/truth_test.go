@@ -15,6 +15,7 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/api/find"
 	"github.com/signpost-index/signpost/api/internal/fanout"
+	"github.com/signpost-index/signpost/internal/content/segment"
 	"github.com/signpost-index/signpost/internal/features/routing"
 )
 
@@ -151,7 +152,8 @@ func frontend(t *testing.T, a find.Finder, other http.HandlerFunc, held bool, ti
 	}
 	f := fanout.New(fanout.Config{Backends: []fanout.Backend{{Name: "a", Finder: a}, {Name: "b", Finder: b}}, Timeout: timeout})
 	if held {
-		p := admin.CoveredPublisher{Publisher: "p", Role: admin.RoleOwner, Ranges: []admin.Range{{}}, Height: 5}
+		report := segment.Report{Role: segment.Owner, Segments: segment.Holdings{{Born: 1}: {Applied: 5, Live: 5, Have: 5, Needs: 5}}}
+		p := admin.CoveredPublisher{Publisher: "p", Role: admin.RoleOwner, Log: &admin.Log{Report: report}}
 		var all []fanout.Holdings
 		for _, name := range []string{"a", "b"} {
 			all = append(all, fanout.Holdings{Backend: name, AsOf: time.Now(), Coverage: admin.Coverage{Frozen: true, Publishers: []admin.CoveredPublisher{p}}})

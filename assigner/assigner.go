@@ -279,7 +279,7 @@ func open(cfg Config, l dependencies) (*Assigner, error) {
 			checks[i].Harmless = func() bool { return a.monitor.IsHarmless(check.Code) }
 		}
 	}
-	a.board = health.NewOn(cfg.host.Advice, a.remedies(replicas), health.Config{
+	a.board = health.NewOn(cfg.host.Advice, a.remedies(), health.Config{
 		Checks: checks, Logger: a.cfg.Logger, Registerer: cfg.Registerer,
 		Served: func(now time.Time) health.Report { return a.monitor.Health(now) },
 	})
@@ -305,9 +305,8 @@ func (c Config) withDefaults() Config {
 }
 
 // remedies returns the remedies that name a command, or a setting that only some assigners have.
-func (a *Assigner) remedies(replicas *monitor.ReplicaWatch) map[health.Code]func() advice.Text {
+func (a *Assigner) remedies() map[health.Code]func() advice.Text {
 	remedies := a.controller.Remedies()
-	remedies[health.ReplicaBehind] = replicas.BehindRemedy
 	remedies[health.JournalFailed] = func() advice.Text {
 		return advice.Textf("check the disk of the assigner's directory %s", text.Name(a.cfg.Announces.Journal))
 	}

@@ -90,8 +90,7 @@ func (c *Client) Explain(ctx context.Context, publisher peer.ID) (control.Explan
 	return get[control.Explanation](ctx, c, control.ExplainPath, neturl.Values{"publisher": {publisher.String()}})
 }
 
-// Clean deletes the content that former owners store beyond the configured number of replicas. With dryRun, it only
-// reports what would be deleted.
+// Clean reports the surplus replicas that the pool is dropping. The pool drops them automatically, so dryRun changes nothing.
 func (c *Client) Clean(ctx context.Context, dryRun bool, w intents.Wish) (control.Done, error) {
 	return c.do(ctx, http.MethodPut, control.CleanPath, w, withFlag(neturl.Values{}, "dry-run", dryRun), nil)
 }
@@ -115,9 +114,8 @@ func (c *Client) RemoveAcceptingLoss(ctx context.Context, indexer string, dryRun
 	return c.do(ctx, http.MethodDelete, control.MembersPath, w, withFlag(values, "dry-run", dryRun), nil)
 }
 
-// Discard deletes an indexer's replica of a publisher, and gives up the additions and removals that only this replica has. The pool
-// then replaces it with a copy of the others. Discard returns admin.ErrRefused if those lack the older part of the chain. With dryRun,
-// it only checks whether it would succeed.
+// Discard makes an indexer drop its replica of a publisher, which the pool then copies again. It returns admin.ErrRefused unless other
+// indexers have all of that replica. With dryRun, it only checks whether it would succeed.
 func (c *Client) Discard(ctx context.Context, publisher peer.ID, indexer string, dryRun bool, w intents.Wish) (control.Done, error) {
 	values := neturl.Values{"publisher": {publisher.String()}, "indexer": {indexer}}
 	return c.do(ctx, http.MethodPut, control.DiscardPath, w, withFlag(values, "dry-run", dryRun), nil)

@@ -12,26 +12,26 @@ import (
 	"github.com/signpost-index/signpost/internal/base/wait"
 )
 
-// PoolCoverage is the assigner's response to GET /signpost/v1/coverage. For each indexer, it lists the parts of the
-// publishers' chains that the indexer is known to store.
+// PoolCoverage is the assigner's response to GET /signpost/v1/coverage. For each indexer, it lists the logs and
+// segments that the indexer is known to store.
 type PoolCoverage struct {
-	// Version changes whenever the members, their roles or their stored ranges change.
+	// Version changes whenever the members, their roles or their segments change.
 	Version uint64
 	Members []CoveredMember // in pool order
 }
 
-// CoveredMember describes which parts of the publishers' chains one indexer stores. Publishers is empty in two cases:
+// CoveredMember describes what one indexer stores. Publishers is empty in two cases:
 //
 //   - The assigner has never polled the indexer, and has not found it in a stored snapshot of the pool (a pool map).
 //   - The indexer has moved to another address.
 //
-// An indexer without the roles API reports its publishers, but not which parts of their chains it stores.
+// An indexer without the roles API reports its publishers, but not what it has of them.
 type CoveredMember struct {
 	ID    peer.ID `json:",omitempty"`
 	Find  string  // base URL of its find API
 	State events.State
 	// Known is true if the assigner knows which content the indexer stores. Plain is true if the indexer has no roles
-	// API, and so does not report which parts of each chain it stores.
+	// API, and so does not report any logs.
 	Known bool
 	Plain bool `json:",omitzero"`
 	// AsOf is when the indexer last reported this state. It is zero if the assigner has only read the state from a

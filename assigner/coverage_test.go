@@ -11,6 +11,7 @@ import (
 
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/assigner/internal/pool"
+	"github.com/signpost-index/signpost/assigner/internal/roletest"
 	"github.com/signpost-index/signpost/internal/testutil/ownertest"
 )
 
@@ -26,9 +27,9 @@ func TestCoverageIsUnionOfMembers(t *testing.T) {
 	x, y, p := realID(t, 1), realID(t, 2), realID(t, 11)
 	now := time.Now()
 	for i, f := range []*pool.Facts{{ID: x}, {ID: y}} {
-		role := admin.PublisherRole{Publisher: p, Role: admin.RoleHolder, Ranges: []admin.Range{{To: "m"}}, Mark: "m"}
+		role := roletest.WithSegments(p, admin.RoleHolder, "+")
 		if i == 1 {
-			role.Role, role.Ranges, role.Pending = admin.RoleOwner, []admin.Range{{From: "m"}}, 2
+			role = roletest.WithSegments(p, admin.RoleOwner, "-")
 		}
 		f.SetRoles([]admin.PublisherRole{role})
 		recordPoll(a.pool, url("admin", string(rune('A'+i))), f, nil, now)
@@ -41,10 +42,10 @@ func TestCoverageIsUnionOfMembers(t *testing.T) {
 	if err := json.Unmarshal(w.Body.Bytes(), &c); err != nil || w.Code != http.StatusOK || len(c.Members) != 3 {
 		t.Fatalf("%d %s %v", w.Code, w.Body, err)
 	}
-	if m := c.Members[0]; m.ID != x || m.State != pool.StateDown || !m.Known || len(m.Publishers) != 1 || m.Publishers[0].Ranges[0].To != "m" || m.Publishers[0].More {
+	if m := c.Members[0]; m.ID != x || m.State != pool.StateDown || !m.Known || len(m.Publishers) != 1 || !m.Publishers[0].Log.HasItems() {
 		t.Errorf("one that is down: %+v", m)
 	}
-	if m := c.Members[1]; m.ID != y || m.State != pool.StateActive || m.Publishers[0].Role != admin.RoleOwner || !m.Publishers[0].More {
+	if m := c.Members[1]; m.ID != y || m.State != pool.StateActive || m.Publishers[0].Role != admin.RoleOwner || m.Publishers[0].Log.HasItems() {
 		t.Errorf("one that lags: %+v", m)
 	}
 	if m := c.Members[2]; m.Known || m.State != pool.StateUnknown || len(m.Publishers) != 0 {
@@ -58,7 +59,7 @@ func TestCoverageKnowsRestartingIndexerAtStart(t *testing.T) {
 	x, y, now := realID(t, 1), realID(t, 2), time.Now()
 	facts := func(id peer.ID) *pool.Facts {
 		f := &pool.Facts{ID: id}
-		f.SetRoles([]admin.PublisherRole{{Publisher: realID(t, 11), Role: admin.RoleOwner, Ranges: []admin.Range{{}}, Mark: "m", Height: 1}})
+		f.SetRoles([]admin.PublisherRole{roletest.Owner(realID(t, 11), 1)})
 		return f
 	}
 	for _, left := range []time.Duration{time.Minute, -time.Second, 2 * admin.MaxHold} {

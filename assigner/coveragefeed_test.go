@@ -39,7 +39,7 @@ func TestCoverageFeedSendsOnlyChanges(t *testing.T) {
 			{name: "irrelevant change", change: func() { roles[0].LastError = "connection refused" }},
 			{name: "progress", change: func() { roles[1].Mark = "n" }, changed: []peer.ID{q}},
 			{name: "release", change: func() { roles = roles[:1] }, removed: []peer.ID{q}},
-			{name: "freeze", change: func() { facts.Frozen = true }, complete: true, changed: []peer.ID{p}},
+			{name: "freeze", change: func() { facts.Frozen = true }},
 			{name: "another indexer", change: func() { facts.ID = realID(t, 2) }, complete: true, changed: []peer.ID{p}},
 			{name: "restarted assigner", change: func() { feed = coverageFeed{} }, complete: true, changed: []peer.ID{p}},
 			{name: "expired cursor", complete: true, changed: []peer.ID{p}, change: func() {

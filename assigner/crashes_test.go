@@ -9,7 +9,6 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/api/health"
-	"github.com/signpost-index/signpost/assigner/internal/control"
 	"github.com/signpost-index/signpost/assigner/internal/events"
 	"github.com/signpost-index/signpost/assigner/internal/plan"
 	"github.com/signpost-index/signpost/assigner/internal/pool"
@@ -31,7 +30,7 @@ func TestCrashLoopingIndexerIsEventuallyLost(t *testing.T) {
 					ix = x
 				}
 			}
-			return ix, plan.Plan(v)
+			return ix, plan.Decide(v).Steps
 		}
 		crash := func() {
 			bad.started = time.Now()
@@ -42,11 +41,11 @@ func TestCrashLoopingIndexerIsEventuallyLost(t *testing.T) {
 		for range pool.CrashLimit - 1 {
 			crash()
 		}
-		if ix, steps := view(); !ix.Reachable || ix.Crashing || len(steps) > 0 {
+		if ix, steps := view(); !ix.Reachable || len(steps) > 0 {
 			t.Errorf("after %d restarts: %+v, %v", pool.CrashLimit-1, ix, steps)
 		}
 		crash()
-		if ix, steps := view(); ix.Reachable || !ix.Crashing || ix.Lost || len(steps) > 0 {
+		if ix, steps := view(); ix.Reachable || ix.Lost || len(steps) > 0 {
 			t.Errorf("after %d restarts: %+v, %v", pool.CrashLimit, ix, steps)
 		}
 		said, _ := u.events.Find(events.Query{Limit: 100})
@@ -59,7 +58,7 @@ func TestCrashLoopingIndexerIsEventuallyLost(t *testing.T) {
 		if why := u.says(health.PoolNodeSilent, time.Now()); !strings.Contains(why, "is crashing") {
 			t.Errorf("health says %q", why)
 		}
-		x := control.Explain(u.pool.Planner.Peek(time.Now()), realID(t, 12))
+		x := u.explain(realID(t, 12))
 		if x.Places[0].State != pool.StateCrashing && x.Places[1].State != pool.StateCrashing {
 			t.Errorf("explained as %+v", x.Places)
 		}
@@ -86,7 +85,7 @@ func TestCrashLoopingIndexerIsEventuallyLost(t *testing.T) {
 		for range 600 + 2 {
 			u.tick(false)
 		}
-		if ix, _ := view(); !ix.Reachable || ix.Crashing || ix.Lost {
+		if ix, _ := view(); !ix.Reachable || ix.Lost {
 			t.Errorf("when it has run for ten minutes: %+v", ix)
 		}
 	})

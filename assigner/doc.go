@@ -1,11 +1,11 @@
 // Package assigner implements the daemon that distributes publishers across a pool of indexers. An indexer can have one
-// of two roles for a publisher. An owner ingests the publisher's new advertisements. A former owner (a "holder") only
-// keeps older content. The assigner receives announces and forwards them to the indexers in both roles. It decides
-// which indexers own each publisher, and finds new owners for the publishers of frozen indexers.
+// of two roles for a publisher. An owner keeps the publisher's log, and stores its new content. A holder only keeps
+// segments of older content. The assigner receives announces and forwards them to the indexers in both roles. It decides
+// which indexers own each publisher, and orders the copies and drops that give each segment its replicas.
 //
 //	announce (HTTP, gossip) ─▶ table: newest per publisher ─▶ one queue per indexer ─▶ indexer /announce
 //	                                   │ wanted publishers
-//	indexers ─polls─▶ facts ─▶ View ─▶ Plan ─▶ steps, one queue per indexer ─▶ indexer /ingest/assign, /ingest/handoff
+//	indexers ─polls─▶ facts ─▶ View ─▶ plan ─▶ steps and orders, one queue per indexer ─▶ indexer
 //	                    ▲                        │
 //	                    └──────── poll again ◀───┘
 //
@@ -24,7 +24,7 @@
 //
 // # Guarantees
 //
-//   - [Plan] is a pure function. internal/plan/plan.go lists the properties of a plan.
+//   - Planning is a pure function. internal/plan/decide.go lists the properties of a plan.
 //   - No publisher is assigned twice by mistake. An indexer that has never responded delays new assignments for up to
 //     [Config.Grace], and an indexer that is down keeps its publishers for that long. If a call gets no response, the
 //     assigner assumes that it succeeded. That assumption ends when the indexer reports otherwise, and at the latest

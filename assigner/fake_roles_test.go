@@ -7,35 +7,47 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/announce/message"
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/assigner/internal/pool"
+	"github.com/signpost-index/signpost/assigner/internal/roletest"
 	"github.com/signpost-index/signpost/internal/cluster/poolstate"
+	"github.com/signpost-index/signpost/internal/cluster/roleops"
+	"github.com/signpost-index/signpost/internal/content/segment"
+	"github.com/signpost-index/signpost/internal/replicas/placement"
 )
 
 // oursIndexer is an in-memory Signpost indexer. It extends fakeIndexer with admin.RoleKeeper, the API with which the assigner changes which
 // publishers an indexer ingests and stores. When it accepts an announce for a publisher that it owns, the announced head immediately
-// becomes its checkpoint for that publisher.
+// becomes its checkpoint for that publisher. Each advertisement has its own segment, and its height names it at all indexers.
 type oursIndexer struct {
 	*fakeIndexer
 
 	roles    map[peer.ID]*admin.PublisherRole
-	frozenAt map[peer.ID]string // each publisher's checkpoint at the time of the freeze
+	lacks    map[adAt]bool         // the advertisements up to a role's height whose items it does not have
+	others   func() []*oursIndexer // returns the pool's other Signpost indexers; may be nil
+	secret   string                // admin.NodeStatus.SecretID
 	version  int
 	poolMap  *admin.PoolMap
 	state    *poolstate.Store // stores the operator's intents, such as pins; nil simulates a release without this store
 	mapErr   error            // returned by SetPoolMap
-	dropTake bool             // if set, the next TakeOver call has no effect and gets no response
+	dropOpen bool             // if set, the next Open call has no effect and gets no response
+}
+
+type adAt struct {
+	publisher peer.ID
+	height    uint64
 }
 
 var _ pool.Client = (*oursIndexer)(nil)
 
 func newOurs(f *fakeIndexer) *oursIndexer {
 	state, _ := poolstate.Open("") // an empty path keeps the store in memory
-	return &oursIndexer{fakeIndexer: f, state: state, roles: make(map[peer.ID]*admin.PublisherRole), frozenAt: make(map[peer.ID]string)}
+	return &oursIndexer{fakeIndexer: f, state: state, roles: make(map[peer.ID]*admin.PublisherRole), lacks: make(map[adAt]bool)}
 }
 
 func (o *oursIndexer) Node(ctx context.Context) (admin.NodeStatus, error) {
@@ -43,7 +55,7 @@ func (o *oursIndexer) Node(ctx context.Context) (admin.NodeStatus, error) {
 		return admin.NodeStatus{}, err
 	}
 	defer o.mu.Unlock()
-	status := admin.NodeStatus{ID: o.id, Frozen: o.frozen, Usage: 12.5, FreezePercent: 95}
+	status := admin.NodeStatus{ID: o.id, Frozen: o.frozen, Usage: 12.5, FreezePercent: 95, SegmentRoom: -1, SecretID: o.secret}
 	if o.poolMap != nil {
 		status.PoolMapVersion = o.poolMap.Version
 	}
@@ -65,14 +77,9 @@ func (o *oursIndexer) Roles(ctx context.Context, version string) (*admin.Roles, 
 	r := &admin.Roles{Version: now}
 	for _, p := range slices.Sorted(maps.Keys(o.roles)) {
 		role := *o.roles[p]
-		role.Ranges = slices.Clone(role.Ranges)
+		role.Log = o.logOf(p)
 		if role.Mark != "" {
 			role.Mark = head(role.Mark).String()
-		}
-		if n := len(role.Ranges); o.frozen && n > 0 && role.Ranges[n-1].To == "" {
-			if role.Ranges[n-1].To = o.frozenAt[p]; o.frozenAt[p] == "" {
-				role.Ranges = role.Ranges[:n-1]
-			}
 		}
 		r.Publishers = append(r.Publishers, role)
 	}
@@ -99,25 +106,141 @@ func (o *oursIndexer) step(ctx context.Context, what string, ids []peer.ID, do f
 	return out, nil
 }
 
+// items describes the items of a publisher in the format of roletest.WithSegments. The caller holds mu.
+func (o *oursIndexer) items(p peer.ID) string {
+	items := []byte(strings.Repeat("+", int(o.roles[p].Height)))
+	for i := range items {
+		if o.lacks[adAt{p, uint64(i + 1)}] {
+			items[i] = '-'
+		}
+	}
+	return string(items)
+}
+
+// logOf returns the report about a publisher for which the indexer has a role. The caller holds mu.
+func (o *oursIndexer) logOf(p peer.ID) *admin.Log {
+	log := roletest.WithSegments(p, o.roles[p].Role, o.items(p)).Log
+	if log.Role == segment.Owner {
+		log.Duty = placement.Read
+	}
+	return log
+}
+
+// askOthers returns the roles for a publisher at the other indexers that respond and share logs with this one.
+func (o *oursIndexer) askOthers(p peer.ID) map[peer.ID]admin.PublisherRole {
+	roles := make(map[peer.ID]admin.PublisherRole)
+	if o.others == nil {
+		return roles
+	}
+	for _, other := range o.others() {
+		other.set(func() {
+			if r := other.roles[p]; r != nil && other.mode == up && other.secret == o.secret {
+				role := *r
+				role.Log = other.logOf(p)
+				roles[other.id] = role
+			}
+		})
+	}
+	return roles
+}
+
+// advance applies the entries up to a height, with or without their items. The caller holds mu.
+func (o *oursIndexer) advance(r *admin.PublisherRole, mark string, height uint64, withItems bool) {
+	for r.Height < height {
+		r.Height++
+		r.Mark, o.lacks[adAt{r.Publisher, r.Height}] = mark, !withItems
+	}
+}
+
+// Open makes the indexer an owner, which immediately gets the log from the others.
 func (o *oursIndexer) Open(ctx context.Context, ids []peer.ID) ([]admin.Outcome, error) {
+	var isDropped bool
+	o.set(func() { isDropped, o.dropOpen = o.dropOpen, false })
+	if isDropped {
+		<-ctx.Done()
+		return nil, fmt.Errorf("%w: %w", admin.ErrUnavailable, ctx.Err())
+	}
+	known := make(map[peer.ID]map[peer.ID]admin.PublisherRole)
+	for _, p := range ids {
+		known[p] = o.askOthers(p)
+	}
 	return o.step(ctx, "open", ids, func(p peer.ID) error {
 		if err := o.mayOwn(p); err != nil {
 			return err
 		}
-		r := o.roles[p]
-		if r == nil {
-			r = &admin.PublisherRole{Publisher: p, Ranges: []admin.Range{{}}}
-			o.roles[p] = r
+		if o.roles[p] == nil {
+			o.roles[p] = &admin.PublisherRole{Publisher: p}
 		}
-		switch n := len(r.Ranges); {
-		case n == 0:
-			r.Ranges = []admin.Range{{}}
-		case r.Ranges[n-1].To != "":
-			r.Ranges = append(r.Ranges, admin.Range{From: r.Ranges[n-1].To})
+		o.roles[p].Role, o.roles[p].Since = admin.RoleOwner, time.Now()
+		for _, other := range known[p] {
+			o.advance(o.roles[p], other.Mark, other.Height, false)
 		}
-		r.Role = admin.RoleOwner
 		return nil
 	})
+}
+
+// SetOrders carries the orders out immediately.
+func (o *oursIndexer) SetOrders(ctx context.Context, orders []roleops.Order) error {
+	for _, order := range orders {
+		others := o.askOthers(order.Publisher)
+		if err := o.lock(ctx, true); err != nil {
+			return err
+		}
+		o.version++
+		o.copy(order, others)
+		o.drop(order, others)
+		o.mu.Unlock()
+	}
+	return nil
+}
+
+// copy makes the copies of an order, unless the indexer lags. The caller holds mu.
+func (o *oursIndexer) copy(order roleops.Order, others map[peer.ID]admin.PublisherRole) {
+	p := order.Publisher
+	for _, c := range order.Copies {
+		source, responds := others[c.Source]
+		if !responds || o.slow[p] {
+			continue
+		}
+		if o.roles[p] == nil {
+			o.roles[p] = &admin.PublisherRole{Publisher: p, Role: admin.RoleHolder}
+		}
+		o.advance(o.roles[p], source.Mark, source.Height, false)
+		delete(o.lacks, adAt{p, uint64(c.Segment.Born)})
+	}
+}
+
+// drop makes those drops of an order that the others approve. The caller holds mu.
+func (o *oursIndexer) drop(order roleops.Order, others map[peer.ID]admin.PublisherRole) {
+	p, r := order.Publisher, o.roles[order.Publisher]
+	if r == nil || !order.Disown && len(order.Drop) == 0 {
+		return
+	}
+	var asked placement.Pool
+	for id, other := range others {
+		asked.Members = append(asked.Members, placement.Member{ID: id, Reports: map[peer.ID]segment.Report{p: other.Log.Report}})
+	}
+	withdrawn := o.logOf(p).Report
+	if order.Disown && withdrawn.Role == segment.Owner {
+		withdrawn.Role = segment.LeavingOwner
+	}
+	for _, id := range order.Drop {
+		h := withdrawn.Segments[id]
+		h.IsLeaving = true
+		withdrawn.Segments[id] = h
+	}
+	approval := asked.ApproveWith(order.Quorum, o.id, p, withdrawn)
+	for _, id := range approval.Drop {
+		o.lacks[adAt{p, uint64(id.Born)}] = true
+	}
+	if approval.DropLog {
+		r.Role = admin.RoleHolder
+		o.done("disown " + string(p))
+	}
+	if r.Role == admin.RoleHolder && !strings.Contains(o.items(p), "+") {
+		delete(o.roles, p)
+		o.done("drop " + string(p))
+	}
 }
 
 func (o *oursIndexer) mayOwn(p peer.ID) error {
@@ -128,87 +251,6 @@ func (o *oursIndexer) mayOwn(p peer.ID) error {
 		return admin.ErrNotAllowed
 	}
 	return nil
-}
-
-func (o *oursIndexer) Close(ctx context.Context, ids []peer.ID) ([]admin.Offer, error) {
-	var offers []admin.Offer
-	_, err := o.step(ctx, "close", ids, func(p peer.ID) error {
-		r := o.roles[p]
-		if r == nil {
-			offers = append(offers, admin.Offer{Publisher: p, Error: "not owned or held here"})
-			return admin.ErrNotFound
-		}
-		n := len(r.Ranges)
-		if r.Role == admin.RoleOwner {
-			mark := r.Mark
-			if o.frozen {
-				mark = o.frozenAt[p]
-			}
-			if r.Ranges[n-1].To = mark; mark == r.Ranges[n-1].From {
-				r.Ranges = r.Ranges[:n-1]
-			}
-			r.Role = admin.RoleHolder
-		}
-		offer := admin.Offer{Publisher: p, Height: r.Height}
-		if n = len(r.Ranges); n > 0 {
-			offer.Mark = r.Ranges[n-1].To
-		}
-		offers = append(offers, offer)
-		return nil
-	})
-	return offers, err
-}
-
-func (o *oursIndexer) TakeOver(ctx context.Context, t admin.TakeOver) ([]admin.Outcome, error) {
-	o.mu.Lock()
-	if o.dropTake {
-		o.dropTake = false
-		o.mu.Unlock()
-		<-ctx.Done()
-		return nil, fmt.Errorf("%w: %w", admin.ErrUnavailable, ctx.Err())
-	}
-	o.mu.Unlock()
-	by := make(map[peer.ID]admin.Offer)
-	var ids []peer.ID
-	for _, offer := range t.Offers {
-		by[offer.Publisher] = offer
-		ids = append(ids, offer.Publisher)
-	}
-	return o.step(ctx, "take over from "+string(t.From), ids, func(p peer.ID) error {
-		if err := o.mayOwn(p); err != nil {
-			return err
-		}
-		r := o.roles[p]
-		if r == nil {
-			r = &admin.PublisherRole{Publisher: p}
-			o.roles[p] = r
-		}
-		r.Role, r.Continued, r.Mark, r.Height = admin.RoleOwner, t.From, by[p].Mark, by[p].Height
-		r.Ranges = append(r.Ranges, admin.Range{From: by[p].Mark})
-		return nil
-	})
-}
-
-// Handoff takes over a publisher from a frozen indexer that does not implement admin.RoleKeeper, such as storetheindex.
-func (o *oursIndexer) Handoff(ctx context.Context, publisher peer.ID, h admin.Handoff) error {
-	var mark string
-	frozen := o.fakes(h.FrozenURL)
-	frozen.set(func() { mark = headWord(frozen.heads[publisher]) })
-	_, err := o.step(ctx, "handoff from "+string(h.FrozenID), []peer.ID{publisher}, func(p peer.ID) error {
-		o.roles[p] = &admin.PublisherRole{Publisher: p, Role: admin.RoleOwner, Continued: h.FrozenID, Mark: mark, Height: 1, Ranges: []admin.Range{{From: mark}}}
-		return nil
-	})
-	return err
-}
-
-func (o *oursIndexer) Backfill(ctx context.Context, ids []peer.ID) ([]admin.Outcome, error) {
-	return o.step(ctx, "backfill", ids, func(p peer.ID) error {
-		if o.roles[p] == nil {
-			return admin.ErrNotFound
-		}
-		o.roles[p].Filling = true
-		return nil
-	})
 }
 
 func (o *oursIndexer) Release(ctx context.Context, ids []peer.ID) ([]admin.Outcome, error) {
@@ -281,16 +323,25 @@ func (o *oursIndexer) announced(ctx context.Context, a message.Announce) error {
 	}
 	o.heads[a.Publisher.ID] = a.Head
 	o.version++
-	switch {
-	case o.frozen || r.Role != admin.RoleOwner:
+	switch mark := headWord(a.Head); {
+	case r.Role != admin.RoleOwner:
+		o.advance(r, mark, heightOf(mark, r), false)
+	case o.frozen:
 	case o.slow[a.Publisher.ID]:
-		r.Pending++
+		r.Pending = 1
 	default:
-		r.Mark = headWord(a.Head)
-		r.Height++
+		o.advance(r, mark, heightOf(mark, r), true)
 	}
 	o.signal()
 	return nil
+}
+
+// heightOf returns the height of an announced advertisement. One that is not a number follows the indexer's checkpoint.
+func heightOf(mark string, r *admin.PublisherRole) uint64 {
+	if height, err := strconv.ParseUint(mark, 10, 8); err == nil {
+		return height
+	}
+	return r.Height + 1
 }
 
 // change applies a command from a data-driven test, such as "freeze", to the indexer. It reports whether it handled the command.
@@ -298,33 +349,27 @@ func (o *oursIndexer) change(what string, publishers []peer.ID) bool {
 	o.version++
 	switch what {
 	case "freeze":
-		for p, r := range o.roles {
-			o.frozenAt[p] = r.Mark
-		}
 		o.frozen = true
 	case "thaw":
 		o.frozen = false
-		clear(o.frozenAt)
-	case "drop-takeover":
-		o.dropTake = true
-	case "filled":
-		for _, p := range publishers {
-			r := o.roles[p]
-			r.Filling, r.Ranges = false, []admin.Range{{To: r.Ranges[len(r.Ranges)-1].To}}
-		}
+	case "drop-open":
+		o.dropOpen = true
 	case "applies":
 		for _, p := range publishers {
-			r := o.roles[p]
-			r.Mark, r.Height, r.Pending = headWord(o.heads[p]), r.Height+uint64(r.Pending), 0
+			if r := o.roles[p]; r.Pending > 0 {
+				mark := headWord(o.heads[p])
+				o.advance(r, mark, heightOf(mark, r), true)
+				r.Pending = 0
+			}
 			delete(o.slow, p)
 		}
 	case "owned":
 		for _, p := range publishers {
-			o.roles[p] = &admin.PublisherRole{Publisher: p, Role: admin.RoleOwner, Ranges: []admin.Range{{}}, Mark: "0", Height: 1}
+			o.roles[p] = &admin.PublisherRole{Publisher: p, Role: admin.RoleOwner, Mark: "0", Height: 1}
 		}
 	case "unfetched":
 		for _, p := range publishers {
-			o.roles[p] = &admin.PublisherRole{Publisher: p, Role: admin.RoleOwner, Ranges: []admin.Range{{}}, NeverFetched: true, LastError: "no route to it"}
+			o.roles[p] = &admin.PublisherRole{Publisher: p, Role: admin.RoleOwner, NeverFetched: true, LastError: "no route to it"}
 		}
 	case "unassign":
 		for _, p := range publishers {
@@ -342,7 +387,7 @@ func (o *oursIndexer) change(what string, publishers []peer.ID) bool {
 	return true
 }
 
-// String shows roles as "publisher=own[from..to][from..to]@head".
+// String shows roles as "publisher=own[items]@head"; see oursIndexer.items.
 func (o *oursIndexer) String() string {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -353,12 +398,7 @@ func (o *oursIndexer) String() string {
 	for _, p := range slices.Sorted(maps.Keys(o.roles)) {
 		r := o.roles[p]
 		w := string(p) + "=" + map[admin.Role]string{admin.RoleOwner: "own", admin.RoleHolder: "hold"}[r.Role]
-		for _, g := range r.Ranges {
-			w += "[" + g.From + ".." + g.To + "]"
-		}
-		if r.Filling {
-			w += "filling"
-		}
+		w += "[" + o.items(p) + "]"
 		if head, ok := o.heads[p]; ok {
 			w += "@" + headWord(head)
 		}

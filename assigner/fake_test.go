@@ -22,6 +22,7 @@ import (
 	"github.com/signpost-index/signpost/api/find"
 	"github.com/signpost-index/signpost/assigner/internal/announcetest"
 	"github.com/signpost-index/signpost/assigner/internal/pool"
+	"github.com/signpost-index/signpost/internal/cluster/roleops"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -83,18 +84,19 @@ func (noRoles) Unfreeze(context.Context) error                    { return admin
 func (noRoles) Roles(context.Context, string) (*admin.Roles, error) {
 	return nil, admin.ErrNotSupported
 }
-func (noRoles) Close(context.Context, []peer.ID) ([]admin.Offer, error) {
-	return nil, admin.ErrNotSupported
-}
-func (noRoles) TakeOver(context.Context, admin.TakeOver) ([]admin.Outcome, error) {
-	return nil, admin.ErrNotSupported
-}
 func (noRoles) Open(context.Context, []peer.ID) ([]admin.Outcome, error) {
 	return nil, admin.ErrNotSupported
 }
-func (noRoles) Backfill(context.Context, []peer.ID) ([]admin.Outcome, error) {
+func (noRoles) AnnounceRelease(context.Context, []peer.ID) ([]admin.Outcome, error) {
 	return nil, admin.ErrNotSupported
 }
+func (noRoles) UseOwnShare(context.Context, []peer.ID) ([]admin.Outcome, error) {
+	return nil, admin.ErrNotSupported
+}
+func (noRoles) Forget(context.Context, []roleops.Forget) ([]admin.Outcome, error) {
+	return nil, admin.ErrNotSupported
+}
+func (noRoles) SetOrders(context.Context, []roleops.Order) error { return admin.ErrNotSupported }
 func (noRoles) Release(context.Context, []peer.ID) ([]admin.Outcome, error) {
 	return nil, admin.ErrNotSupported
 }

@@ -38,9 +38,6 @@ func (r *restartable) Hold(_ context.Context, d time.Duration, _ string) error {
 	r.set(func() {
 		if !r.frozen {
 			r.frozen, r.by = true, admin.FrozenByMaintenance
-			for p, role := range r.roles {
-				r.frozenAt[p] = role.Mark
-			}
 		}
 		r.heldUntil = time.Now().Add(d)
 	})
@@ -97,7 +94,7 @@ func newUpgradeTest(t *testing.T, dir string) *upgradeTest {
 		for k := range 3 {
 			if k != n {
 				p := realID(t, int64(k+11))
-				r.roles[p] = &admin.PublisherRole{Publisher: p, Role: admin.RoleOwner, Ranges: []admin.Range{{}}, Mark: "m", Height: 5}
+				r.roles[p] = &admin.PublisherRole{Publisher: p, Role: admin.RoleOwner, Mark: "m", Height: 5}
 			}
 		}
 		u.nodes = append(u.nodes, r)
@@ -153,7 +150,7 @@ func (u *upgradeTest) tick(command bool) {
 	}
 	u.most = max(u.most, out)
 	pollAll(u.t.Context(), u.pool)
-	if steps := plan.Plan(u.pool.Planner.Peek(time.Now())); len(steps) > 0 && !u.unheld {
+	if steps := plan.Decide(u.pool.Planner.Peek(time.Now())).Steps; len(steps) > 0 && !u.unheld {
 		u.t.Errorf("publishers would move: %v", steps)
 	}
 	u.controller.AdvanceTask(u.t.Context(), time.Now())

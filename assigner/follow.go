@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"math"
 	"sync"
 	"time"
 
@@ -72,37 +71,14 @@ func (s followingSite) Progress() func(peer.ID) follow.Progress {
 		}
 		mark, _ := userinput.CID(r.Mark) // cid.Undef if the owner has no checkpoint yet
 		p := follow.Progress{
-			Mark: mark, Addr: r.Addr, Done: r.Height + r.Above, Pending: r.Pending, Error: r.LastError,
+			Mark: mark, Addr: r.Addr, Done: r.Height, Pending: r.Pending, Error: r.LastError,
 			Walking: r.Gaps > 0 || r.Obstacles.Walking, Readings: pool.Readings(members, publisher), Unreported: pool.Unread(members),
-		}
-		if r.Role == admin.RoleHolder && r.Log == nil {
-			p = withoutSkipped(p, r)
 		}
 		if r.Pending > 0 {
 			p.Lag = time.Duration(r.IndexSeconds * float64(time.Second))
 		}
 		return p
 	}
-}
-
-// withoutSkipped corrects the progress of a holder, whose checkpoint advances over the advertisements that it skips. Those count as
-// pending, because the next owner will fetch them.
-func withoutSkipped(p follow.Progress, holder *admin.PublisherRole) follow.Progress {
-	end := ""
-	if n := len(holder.Ranges); n > 0 {
-		end = holder.Ranges[n-1].To
-	}
-	if end == holder.Mark && holder.Above == 0 {
-		return p
-	}
-	var stored uint64
-	if holder.Layout != nil {
-		stored = min(holder.Layout.Heights[end], p.Done)
-	}
-	p.Pending += int(min(p.Done-stored, math.MaxInt32))
-	p.Done = stored
-	p.Mark, _ = userinput.CID(end) // cid.Undef if it has no range
-	return p
 }
 
 func (s followingSite) ChangeDecisions(change func(map[string]string)) error {

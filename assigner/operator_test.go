@@ -23,6 +23,7 @@ import (
 	"github.com/signpost-index/signpost/assigner/internal/events"
 	"github.com/signpost-index/signpost/assigner/internal/intents"
 	"github.com/signpost-index/signpost/assigner/internal/pool"
+	"github.com/signpost-index/signpost/assigner/internal/roletest"
 	"github.com/signpost-index/signpost/internal/cluster/members"
 	"github.com/signpost-index/signpost/internal/testutil/ownertest"
 )
@@ -209,18 +210,21 @@ func TestRemovalIsRefusedWhereItWouldDoHarm(t *testing.T) {
 // not describe the indexer as down.
 func TestRemovalOfAnIndexerThatRunsDoesNotCallItDown(t *testing.T) {
 	ot := newOperatorTest(t, Operating{})
-	read := func(mark string) {
+	read := func(itemsOfOthers string) {
 		for host, id := range map[string]peer.ID{"x": ot.x.id, "y": ot.y.id, "z": realID(t, 3)} {
-			f := pool.PlainFacts(admin.Status{ID: id}, []admin.Assignment{{Publisher: ot.p}})
-			f.Role(ot.p).Mark, f.Role(ot.p).Unsure = mark, mark == ""
+			f, items := &pool.Facts{ID: id}, itemsOfOthers
+			if host == "x" {
+				items = "+"
+			}
+			f.SetRoles([]admin.PublisherRole{roletest.WithSegments(ot.p, admin.RoleOwner, items)})
 			recordPoll(ot.pool, url("admin", host), f, nil, time.Now())
 		}
 	}
-	read("")
+	read("-")
 	if done, err := ot.client.Remove(t.Context(), ot.x.id.String(), true, intents.Wish{}); !errors.Is(err, admin.ErrRefused) {
-		t.Errorf("how far the others are was not read: %+v, %v", done, err)
+		t.Errorf("the others lack its content: %+v, %v", done, err)
 	}
-	read("head")
+	read("+")
 	done, err := ot.client.Remove(t.Context(), ot.x.id.String(), true, intents.Wish{})
 	if err != nil || done.Note != "other indexers take over its 1 publisher" {
 		t.Errorf("%+v, %v", done, err)

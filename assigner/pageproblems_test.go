@@ -15,6 +15,7 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/api/health"
 	"github.com/signpost-index/signpost/assigner/internal/pool"
+	"github.com/signpost-index/signpost/assigner/internal/roletest"
 	"github.com/signpost-index/signpost/internal/cluster/checkin"
 	"github.com/signpost-index/signpost/internal/replicas/judge"
 	"github.com/signpost-index/signpost/internal/testutil/ownertest"
@@ -124,7 +125,7 @@ func TestPageSearchListsUnavailablePublishersFirst(t *testing.T) {
 		f := &pool.Facts{ID: peer.ID(name)}
 		var roles []admin.PublisherRole
 		for _, id := range publishers {
-			roles = append(roles, admin.PublisherRole{Publisher: id, Role: admin.RoleOwner, Ranges: []admin.Range{{}}, Mark: "ad", Height: 1})
+			roles = append(roles, roletest.Owner(id, 1))
 		}
 		f.SetRoles(roles)
 		recordPoll(a.pool, url("admin", name), f, nil, now)

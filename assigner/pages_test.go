@@ -24,8 +24,10 @@ import (
 	"github.com/signpost-index/signpost/assigner/internal/monitor"
 	"github.com/signpost-index/signpost/assigner/internal/plan"
 	"github.com/signpost-index/signpost/assigner/internal/pool"
+	"github.com/signpost-index/signpost/assigner/internal/roletest"
 	"github.com/signpost-index/signpost/internal/features/poolpage"
 	"github.com/signpost-index/signpost/internal/replicas/judge"
+	"github.com/signpost-index/signpost/internal/replicas/placement"
 	"github.com/signpost-index/signpost/internal/testutil/ownertest"
 )
 
@@ -137,7 +139,8 @@ func largeFacts(n, publishers int) *pool.Facts {
 	f := &pool.Facts{ID: peer.ID(fmt.Sprintf("node-%05d", n)), Node: admin.NodeStatus{Version: "1.2.3", Disks: []admin.Disk{{FreeBytes: 1 << 30, Usage: 12.5}}}, Usage: 12.5}
 	var roles []admin.PublisherRole
 	for i := range publishers {
-		r := admin.PublisherRole{Publisher: peer.ID(fmt.Sprintf("publisher-%05d-%06d", n, i)), Role: admin.RoleOwner, Ranges: []admin.Range{{}}, Mark: "ad", Height: 1}
+		r := roletest.Owner(peer.ID(fmt.Sprintf("publisher-%05d-%06d", n, i)), 1)
+		r.Log.Duty = placement.Read
 		if i%100 == 0 {
 			r.Pending = i + 1
 		}
@@ -165,7 +168,7 @@ func largePool(t testing.TB, steps int, publishers func(n int) int) *Assigner {
 		samples[m.Admin+" ingest"], samples[m.Admin+" disk"], samples[m.Admin+" lookup"] = 0, 0, 0
 	}
 	a.pool.SetMembers(members, now)
-	d := plan.Decision{}
+	d := plan.Decision{Pool: new(placement.Pool)}
 	for n, m := range members {
 		f := largeFacts(n, publishers(n))
 		recordPoll(a.pool, m.Admin, f, nil, now)
@@ -249,7 +252,7 @@ func TestPageMeasuresHandoffProgressFromFreeze(t *testing.T) {
 		}
 		f.SetRoles(roles)
 		recordPoll(ot.pool, url("admin", "x"), f, nil, time.Now())
-		ot.pool.Planner.Dispatch(plan.Decision{}, time.Now())
+		ot.pool.Planner.Dispatch(plan.Decision{Pool: new(placement.Pool)}, time.Now())
 		var out []string
 		for _, l := range leavingOf(ot.monitor.Make(time.Now())) {
 			out = append(out, fmt.Sprintf("%d of %d, %d of %d, drained %v", l.OwnedDone(), l.OwnedTotal, l.HeldDone(), l.HeldTotal, l.Drained))

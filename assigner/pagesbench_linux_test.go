@@ -19,7 +19,7 @@ func BenchmarkPoolPage(b *testing.B) {
 		b.Run(name, func(b *testing.B) {
 			before := cpuTime(b)
 			v := a.pool.Planner.Peek(time.Now())
-			plan.Plan(v)
+			plan.Decide(v)
 			plan.Advise(v)
 			planning := cpuTime(b) - before
 			ask(b, h, http.MethodGet, "/?part=live", "127.0.0.1", "") // triggers a plan

@@ -16,7 +16,9 @@ import (
 	"github.com/signpost-index/signpost/assigner/internal/intents"
 	"github.com/signpost-index/signpost/assigner/internal/plan"
 	"github.com/signpost-index/signpost/assigner/internal/pool"
+	"github.com/signpost-index/signpost/assigner/internal/roletest"
 	"github.com/signpost-index/signpost/internal/replicas/judge"
+	"github.com/signpost-index/signpost/internal/replicas/placement"
 )
 
 // TestLostIndexerIsNotReplacedByEmptyDisk covers an indexer that is replaced by an empty one at the same address. The original indexer
@@ -28,7 +30,7 @@ func TestLostIndexerIsNotReplacedByEmptyDisk(t *testing.T) {
 		f.SetRoles(roles)
 		recordPoll(ot.pool, url("admin", name), f, nil, time.Now())
 	}
-	whole := admin.PublisherRole{Publisher: ot.p, Role: admin.RoleOwner, Ranges: []admin.Range{{}}, Mark: "ad", Height: 1}
+	whole := roletest.Owner(ot.p, 1)
 	lost := func() *CoveredMember {
 		all := ot.coverage(time.Now()).Members
 		i := slices.IndexFunc(all, func(m memberDelta) bool { return m.ID == ot.x.id })
@@ -73,31 +75,31 @@ func TestLostIndexerIsNotReplacedByEmptyDisk(t *testing.T) {
 	}
 }
 
-// TestLostOffChainContentIsMissing removes an indexer that has off-chain content, which cannot be fetched from the publisher's chain.
-// That content counts as missing until another indexer has the same off-chain parts. Pool maps must record those parts too.
-func TestLostOffChainContentIsMissing(t *testing.T) {
+// TestLostSegmentIsMissing removes an indexer that has a segment that no other has, such as an import. That content counts as missing until
+// another indexer has it, even if that one is at the same checkpoint. Pool maps must record the segments too.
+func TestLostSegmentIsMissing(t *testing.T) {
 	rt := newRemovedTest(t)
-	sees := func(name string, id peer.ID, parts ...string) {
+	sees := func(name string, id peer.ID, items string) {
 		f := &pool.Facts{ID: id}
-		f.SetRoles([]admin.PublisherRole{{Publisher: rt.p, Role: admin.RoleOwner, Ranges: []admin.Range{{}}, Mark: "ad", Height: 1, OffChain: true, OffChainParts: parts}})
+		f.SetRoles([]admin.PublisherRole{roletest.WithSegments(rt.p, admin.RoleOwner, items)})
 		recordPoll(rt.pool, url("admin", name), f, nil, time.Now())
 	}
-	sees("x", rt.x.id, "a")
+	sees("x", rt.x.id, "++")
 	before := nextMap(rt.pool, time.Now())
 	if err := rt.SetPool(rt.without("x")); err != nil {
 		t.Fatal(err)
 	}
 	for _, c := range []struct {
-		parts []string
+		items string
 		want  judge.State
-	}{{nil, judge.Unknown}, {[]string{"b"}, judge.Unknown}, {[]string{"b", "a"}, judge.Indexed}} {
-		sees("y", rt.y.id, c.parts...)
+	}{{"--", judge.Silent}, {"-+", judge.Silent}, {"++", judge.Indexed}} {
+		sees("y", rt.y.id, c.items)
 		rt.pool.Lost.DropReplaced(time.Now())
 		if _, missed := rt.pool.Registry.Find("", rt.x.id); rt.standing() != c.want || missed != (c.want != judge.Indexed) {
-			t.Errorf("another indexer has %q: the publisher is %s, want %s; missed %v", c.parts, rt.standing(), c.want, missed)
+			t.Errorf("another indexer has %q: the publisher is %s, want %s; missed %v", c.items, rt.standing(), c.want, missed)
 		}
 	}
-	if f := pool.FactsOf(before.Members[0]); !f.Roles[0].OffChain || !slices.Equal(f.Roles[0].OffChainParts, []string{"a"}) {
+	if f := pool.FactsOf(before.Members[0]); len(f.Roles[0].Log.Segments) != 2 {
 		t.Errorf("the pool map has %+v", f.Roles[0])
 	}
 }
@@ -108,12 +110,11 @@ func TestLostOwnerMayHaveIngestedSinceLastPoll(t *testing.T) {
 	rt := newRemovedTest(t)
 	sees := func(name string, id peer.ID, role admin.PublisherRole) {
 		f := &pool.Facts{ID: id}
-		role.Publisher, role.Mark, role.Height = rt.p, "ad", 1
 		f.SetRoles([]admin.PublisherRole{role})
 		recordPoll(rt.pool, url("admin", name), f, nil, time.Now())
 	}
-	sees("x", rt.x.id, admin.PublisherRole{Role: admin.RoleOwner, Ranges: []admin.Range{{From: "ad"}}})
-	sees("y", rt.y.id, admin.PublisherRole{Role: admin.RoleHolder, Ranges: []admin.Range{{To: "ad"}}})
+	sees("x", rt.x.id, roletest.WithSegments(rt.p, admin.RoleOwner, "-"))
+	sees("y", rt.y.id, roletest.WithSegments(rt.p, admin.RoleHolder, "+"))
 	if err := rt.SetPool(rt.without("x")); err != nil {
 		t.Fatal(err)
 	}
@@ -121,7 +122,7 @@ func TestLostOwnerMayHaveIngestedSinceLastPoll(t *testing.T) {
 	if _, missed := rt.pool.Registry.Find("", rt.x.id); !missed {
 		t.Error("forgotten while no indexer takes what comes next")
 	}
-	sees("y", rt.y.id, admin.PublisherRole{Role: admin.RoleOwner, Ranges: []admin.Range{{}}})
+	sees("y", rt.y.id, roletest.Owner(rt.p, 1))
 	rt.pool.Lost.DropReplaced(time.Now())
 	if _, missed := rt.pool.Registry.Find("", rt.x.id); missed {
 		t.Error("missed although another indexer has all, and takes what comes next")
@@ -141,7 +142,7 @@ func whatARestoredIndexerForgotIsMissed(t *testing.T, back string) {
 	ot := newOperatorTest(t, Operating{})
 	newer, released := realID(t, 12), realID(t, 13)
 	role := func(id peer.ID) admin.PublisherRole {
-		return admin.PublisherRole{Publisher: id, Role: admin.RoleOwner, Ranges: []admin.Range{{}}, Mark: "ad", Height: 1}
+		return roletest.Owner(id, 1)
 	}
 	sees := func(name string, started time.Time, roles ...admin.PublisherRole) {
 		f := &pool.Facts{ID: ot.x.id, Node: admin.NodeStatus{Started: started}}
@@ -151,6 +152,7 @@ func whatARestoredIndexerForgotIsMissed(t *testing.T, back string) {
 	began := time.Now()
 	sees("x", began, role(ot.p), role(newer), role(released))
 	release := plan.Decision{Steps: []plan.Step{{Kind: plan.Release, Publisher: released, Indexer: ot.x.id, Why: plan.ReasonStale}}}
+	release.Pool = new(placement.Pool)
 	ot.pool.Planner.Dispatch(release, time.Now())
 	recordPoll(ot.pool, url("admin", "x"), nil, admin.ErrUnavailable, time.Now())
 	sees(back, began.Add(time.Minute), role(ot.p))
@@ -177,7 +179,7 @@ func newRemovedTest(t *testing.T) *removedTest {
 func (rt *removedTest) sees(name string, id peer.ID, ads uint64) {
 	f := &pool.Facts{ID: id}
 	if ads > 0 {
-		f.SetRoles([]admin.PublisherRole{{Publisher: rt.p, Role: admin.RoleOwner, Ranges: []admin.Range{{}}, Mark: fmt.Sprint("ad ", ads), Height: ads}})
+		f.SetRoles([]admin.PublisherRole{roletest.Owner(rt.p, ads)})
 	}
 	recordPoll(rt.pool, url("admin", name), f, nil, time.Now())
 }

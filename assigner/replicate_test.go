@@ -127,7 +127,7 @@ func TestLostIndexerIsKnownToTheStandbyAndCanBeGivenUpThere(t *testing.T) {
 		defer standby.stop()
 		s.member([]string{"b", "ours", "valid-id"})
 		b, publisher := s.ours["b"], realID(t, 11)
-		b.roles[publisher] = &admin.PublisherRole{Publisher: publisher, Role: admin.RoleOwner, Ranges: []admin.Range{{}}, Mark: "ad", Height: 1}
+		b.roles[publisher] = &admin.PublisherRole{Publisher: publisher, Role: admin.RoleOwner, Mark: "ad", Height: 1}
 		s.pool("a ours\nb ours") // b is listed only in the primary's pool file
 		time.Sleep(10 * time.Second)
 		s.pool("a ours")

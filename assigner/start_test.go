@@ -27,7 +27,7 @@ func TestStartOnAHundredIndexersIsQuick(t *testing.T) {
 			o.takes = call
 			for range each {
 				p := madeUp(i)
-				o.roles[p] = &admin.PublisherRole{Publisher: p, Role: admin.RoleOwner, Ranges: []admin.Range{{}}, Mark: head("1").String(), Height: 1}
+				o.roles[p] = &admin.PublisherRole{Publisher: p, Role: admin.RoleOwner, Mark: head("1").String(), Height: 1}
 				i++
 			}
 		}

@@ -19,7 +19,6 @@ import (
 
 	"github.com/signpost-index/signpost/announce/message"
 	"github.com/signpost-index/signpost/api/admin"
-	"github.com/signpost-index/signpost/assigner/internal/control"
 	"github.com/signpost-index/signpost/assigner/internal/delivery"
 	"github.com/signpost-index/signpost/assigner/internal/intents"
 	"github.com/signpost-index/signpost/assigner/internal/plan"
@@ -125,6 +124,7 @@ func (s *story) member(fields []string) admin.PoolMember {
 			s.fakes[name] = newFake(peer.ID(name))
 			s.fakes[name].fakes, s.fakes[name].head = s.byURL, s.served
 			s.ours[name] = newOurs(s.fakes[name])
+			s.ours[name].others = func() []*oursIndexer { return s.oursExcept(name) }
 			continue
 		}
 		if f == "valid-id" { // use a real peer ID, so that an intents file that names this indexer can be parsed
@@ -140,6 +140,15 @@ func (s *story) member(fields []string) admin.PoolMember {
 		s.fakes[name].fakes, s.fakes[name].head = s.byURL, s.served
 	}
 	return m
+}
+
+func (s *story) oursExcept(name string) (others []*oursIndexer) {
+	for other, o := range s.ours {
+		if other != name {
+			others = append(others, o)
+		}
+	}
+	return others
 }
 
 // served returns a head that one of the fake indexers has received for the publisher, or cid.Undef if none has received one.
@@ -323,14 +332,10 @@ func (s *story) states() string {
 }
 
 // wish applies an operator's command, such as "drain name", "undrain name", "pin publisher name...", "copies publisher=n",
-// "rebalance-off" or "clean".
+// or "rebalance-off".
 func (s *story) wish(td *datadriven.TestData) string {
 	synctest.Wait() // this command may add to s.fakes, so wait until the assigner has stopped reading it
 	args := td.CmdArgs
-	if args[0].Key == "clean" {
-		s.assigner.pool.Planner.Clean()
-		return "ok"
-	}
 	err := s.assigner.intents.Change(func(in *intents.Requests) error {
 		switch args[0].Key {
 		case "drain":
@@ -370,7 +375,7 @@ func (s *story) wish(td *datadriven.TestData) string {
 
 // plan formats the steps that the assigner would plan now.
 func (s *story) plan() string {
-	if steps := plan.Plan(s.assigner.pool.Planner.Peek(time.Now())); len(steps) > 0 {
+	if steps := plan.Decide(s.assigner.pool.Planner.Peek(time.Now())).Steps; len(steps) > 0 {
 		return signs(steps)
 	}
 	return "nothing"
@@ -378,7 +383,7 @@ func (s *story) plan() string {
 
 // explain formats the result of Explain for a publisher: which indexers have it, the planned steps, and what it is waiting for.
 func (s *story) explain(td *datadriven.TestData) string {
-	x := control.Explain(s.assigner.pool.Planner.Peek(time.Now()), peer.ID(td.CmdArgs[0].Key))
+	x := s.assigner.explain(peer.ID(td.CmdArgs[0].Key))
 	var b strings.Builder
 	fmt.Fprintf(&b, "wished %d, whole %d\n", x.Wished, x.Whole)
 	for _, p := range x.Places {
@@ -402,9 +407,9 @@ func ids(words string) []peer.ID {
 	return out
 }
 
-// signs formats steps as "p>A" (assign), "p>A<F" (handoff), "p-A" (close), "p^A" (backfill) and "p!A" (release).
+// signs formats steps as "p>A" (assign), "p>A<F" (handoff) and "p!A" (release).
 func signs(steps []plan.Step) string {
-	sign := map[plan.Kind]string{plan.Assign: ">", plan.Handoff: ">", plan.Close: "-", plan.Backfill: "^", plan.Release: "!"}
+	sign := map[plan.Kind]string{plan.Assign: ">", plan.Handoff: ">", plan.Release: "!"}
 	var words []string
 	for _, s := range steps {
 		w := string(s.Publisher) + sign[s.Kind] + string(s.Indexer)

@@ -1,44 +1,46 @@
 package assigner
 
 import (
-	"strings"
 	"testing"
 	"time"
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/assigner/internal/control"
+	"github.com/signpost-index/signpost/assigner/internal/intents"
 	"github.com/signpost-index/signpost/assigner/internal/pool"
+	"github.com/signpost-index/signpost/assigner/internal/roletest"
 )
 
-// TestTasksEstimateRemainingTime checks the estimated time for chains that a new owner fetches again after an indexer was lost.
+// TestTasksEstimateRemainingTime checks the progress and the estimated time of the copies to a new owner.
 func TestTasksEstimateRemainingTime(t *testing.T) {
-	a, now := idleAssigner(t, "lost", "heir"), time.Now()
-	see := func(name string, after time.Duration, roles ...admin.PublisherRole) {
-		f := &pool.Facts{ID: peer.ID(name), Node: admin.NodeStatus{MultihashesPerSecond: 10}}
-		f.SetRoles(roles)
-		recordPoll(a.pool, url("admin", name), f, nil, now.Add(after))
+	a, now := idleAssigner(t, "old", "heir"), time.Now()
+	see := func(name string, role admin.Role, items string) {
+		f := &pool.Facts{ID: peer.ID(name), Node: admin.NodeStatus{SegmentRoom: -1}}
+		f.SetRoles([]admin.PublisherRole{roletest.WithSegments("p", role, items)})
+		recordPoll(a.pool, url("admin", name), f, nil, now)
 	}
-	tasks := func(after time.Duration) (text string) {
-		for _, task := range a.controller.Tasks(now.Add(after)) {
-			text += string(task.Kind) + ": " + task.Steps[0].Text
+	see("old", admin.RoleHolder, "++++")
+	if err := a.intents.Change(func(in *intents.Requests) error { return in.Drain(intents.Drain{Indexer: "old"}) }); err != nil {
+		t.Fatal(err)
+	}
+	for minute, step := range []struct{ items, want string }{
+		{"----", "copied 0 B of 400 B (0 %)"},
+		{"+---", "copied 100 B of 400 B (25 %), about 3 min left"},
+		{"++++", ""},
+	} {
+		see("heir", admin.RoleOwner, step.items)
+		at := now.Add(time.Duration(minute) * time.Minute)
+		a.pool.Planner.Plan(at)
+		got := ""
+		for _, task := range a.controller.Tasks(at) {
+			if task.Kind == control.TaskFill {
+				got += task.Steps[0].Text
+			}
 		}
-		return text
-	}
-	role := func(publisher string, multihashes uint64, pending int) admin.PublisherRole {
-		return admin.PublisherRole{Publisher: peer.ID(publisher), Role: admin.RoleOwner, Multihashes: multihashes, Pending: pending}
-	}
-	see("lost", 0, role("a", 1000, 0), role("b", 1000, 0))
-	see("heir", time.Minute, role("a", 0, 500), role("b", 0, 500), role("new", 0, 500))
-	if got := tasks(time.Minute); got != "fill: fetching older ads of 2 publishers, 0 % done, about 3m20s left" {
-		t.Errorf("at the beginning: %q", got)
-	}
-	see("heir", 2*time.Minute, role("a", 400, 100), role("b", 100, 400), role("new", 70, 500))
-	if got := tasks(2 * time.Minute); !strings.HasSuffix(got, "of 2 publishers, 25 % done, about 2m30s left") {
-		t.Errorf("after a minute: %q", got)
-	}
-	see("heir", 3*time.Minute, role("a", 1000, 0), role("b", 1000, 0), role("new", 1e6, 500))
-	if got := tasks(3 * time.Minute); got != "" {
-		t.Errorf("at the end: %q", got)
+		if got != step.want {
+			t.Errorf("after %d minutes: got %q, want %q", minute, got, step.want)
+		}
 	}
 }

@@ -130,7 +130,7 @@ func TestUpgradeWaitsUntilRestartIsSafe(t *testing.T) {
 		if u.states() != "running: pending pending pending" || u.restarts()[0] != 0 {
 			t.Errorf("while another is behind: %s, %v", u.states(), u.restarts())
 		}
-		other.set(func() { other.roles[p].Height, other.version = 90, other.version+1 })
+		other.set(func() { other.roles[p].Height, other.version = 100, other.version+1 })
 		u.wait("running: ready pending pending")
 		u.change(control.TaskChange{Do: "pause"})
 		for range 60 {
@@ -192,7 +192,7 @@ func TestUpgradeKeepsPublishersOfHeldIndexer(t *testing.T) {
 		for range 3 {
 			u.tick(false)
 		}
-		if steps := plan.Plan(u.pool.Planner.Peek(time.Now())); len(steps) == 0 {
+		if steps := plan.Decide(u.pool.Planner.Peek(time.Now())).Steps; len(steps) == 0 {
 			t.Error("no publisher moves after the hold")
 		}
 	})

@@ -10,7 +10,6 @@ import (
 	"testing"
 
 	"github.com/signpost-index/signpost/e2e/internal/harness"
-	"github.com/signpost-index/signpost/internal/cluster/protocol"
 )
 
 // TestHealthWhileAPoolFills makes the three indexers of a pool with two replicas run out of disk space, one after another. The health
@@ -82,18 +81,13 @@ func TestHealthWhileAPoolFills(t *testing.T) {
 	c.Announce(p.Announce)
 	shows("list", `announces +1 waiting for an indexer; the longest wait so far is [0-9.]+ s, for `+c.ID.String())
 	shows("metrics", `signpost_assigner_pool_full_seconds 0\n`)
-	survival := "would not survive"
-	if protocol.Segments { // two frozen indexers have the same segments, so either can answer for the other
-		survival = "would survive"
-	}
-	shows("health", `^1 critical; the pool `+survival+` `, `assigner-no-room`, `under-replicated`)
-	shows("page", `^ New content is waiting for room; lookups work The pool `+survival+` .* 3 indexers`,
+	// Two frozen indexers have the same segments, so either can answer for the other.
+	shows("health", `^1 critical; the pool would survive `, `assigner-no-room`, `under-replicated`)
+	shows("page", `^ New content is waiting for room; lookups work The pool would survive .* 3 indexers`,
 		`Full now no indexer can`, `s longest wait so far.*1 announce waiting`)
-	if protocol.Segments {
-		holdsIt := func(ix *harness.Indexer) bool { return len(ix.Roles()) > 0 }
-		p.Indexers[slices.IndexFunc(p.Indexers, holdsIt)].Kill()
-		harness.Eventually(t, "misses are conclusive without that indexer", func() error {
-			return harness.Miss(p.Frontend, harness.Multihashes("nobody has it", 1)[0], http.StatusNotFound, "")
-		})
-	}
+	holdsIt := func(ix *harness.Indexer) bool { return len(ix.Roles()) > 0 }
+	p.Indexers[slices.IndexFunc(p.Indexers, holdsIt)].Kill()
+	harness.Eventually(t, "misses are conclusive without that indexer", func() error {
+		return harness.Miss(p.Frontend, harness.Multihashes("nobody has it", 1)[0], http.StatusNotFound, "")
+	})
 }

@@ -22,6 +22,7 @@ import (
 
 	"github.com/signpost-index/signpost/e2e/internal/harness"
 	"github.com/signpost-index/signpost/ingest/ipnisync/ipnihttp"
+	"github.com/signpost-index/signpost/internal/content/facts"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -180,6 +181,9 @@ func TestAlertsWhenAPublisherLags(t *testing.T) {
 	c.Add("served", harness.Multihashes("served", 10))
 	c.Announce(ix.Ingest)
 	harness.UntilDone(t, ix.Ingest, c)
+	ix.Stop()
+	readLongAgo(ix, c)
+	ix.Restart()
 	o.untilHealthy()
 
 	f := o.after(func() {
@@ -197,27 +201,28 @@ func TestAlertsWhenAPublisherLags(t *testing.T) {
 			return err
 		})
 		ix.Stop()
-		markedLongAgo(ix, c)
 		ix.Restart()
 	}, map[string]string{"indexer": "publisher-lagging"})
 	f.fires(t, dir, map[string][]string{"SignpostPublisherLagging": {"indexer"}, "SignpostPublishersUnreachable": nil})
 }
 
-// markedLongAgo backdates a stopped indexer's checkpoint for a publisher. It rewrites the checkpoint inside a synctest bubble,
-// whose clock starts in the year 2000.
-func markedLongAgo(ix *harness.Indexer, c *harness.Chain) {
+// readLongAgo backdates a stopped indexer's checkpoint for a publisher. It publishes an advertisement that has no effect, and records that
+// inside a synctest bubble, whose clock starts in the year 2000.
+func readLongAgo(ix *harness.Indexer, c *harness.Chain) {
 	t := c.T.(*testing.T)
 	t.Helper()
 	secret, err := os.ReadFile(filepath.Join(ix.Dir, "index-secret"))
 	if err != nil {
 		t.Fatal(err)
 	}
+	ad := store.Advertisement{Previous: c.Head, Kind: facts.Neutral, Body: facts.Body{Provider: c.ID}}
+	ad.CID = c.Remove("never published")
 	synctest.Test(t, func(t *testing.T) {
 		s, err := store.Open(store.Config{Dir: filepath.Join(ix.Dir, "store"), Secret: secret})
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := s.SetMark(c.ID, s.Progress(c.ID).Mark); err != nil {
+		if _, err := s.Reader.Record(store.Walk{Publisher: c.ID, Ads: []store.Advertisement{ad}, FromHead: true}); err != nil {
 			t.Error(err)
 		}
 		if err := s.Close(); err != nil {

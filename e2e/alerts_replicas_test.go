@@ -2,23 +2,38 @@ package e2e
 
 import (
 	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
 	"regexp"
+	"strings"
+	"sync/atomic"
 	"testing"
 
 	"github.com/signpost-index/signpost/e2e/internal/harness"
-	"github.com/signpost-index/signpost/internal/cluster/protocol"
 )
 
-// TestAlertsWhenAReplicaStaysBehind gives each of two indexers a different branch of a chain, and then shuts the publisher down. The pool
-// cannot repair this difference, so the assigner must report that a replica is behind.
+// TestAlertsWhenAReplicaStaysBehind restarts an indexer that has missed an advertisement, and that cannot reach the other owner's log. The
+// assigner must report that a replica is behind.
 func TestAlertsWhenAReplicaStaysBehind(t *testing.T) {
-	if protocol.Segments {
-		t.Skip("the replicas of two branches become the union of their logs, so none stays behind")
-	}
 	t.Parallel()
-	p := harness.StartPool(t, harness.WorkDir(t), 2, "--replication", "2", "--listen-metrics", harness.AnyPort)
+	p := &harness.Pool{Dir: harness.WorkDir(t)}
+	ahead := harness.StartIndexer(t, p.Dir, "ahead", "--assigned-only")
+	behind := harness.StartIndexer(t, p.Dir, "behind", "--assigned-only")
+	var isCut atomic.Bool
+	proxy := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: harness.HostPort(ahead.Find)})
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if isCut.Load() && strings.HasPrefix(r.URL.Path, "/signpost/v1/segments/") {
+			http.Error(w, "the test has cut this route", http.StatusBadGateway)
+			return
+		}
+		proxy.ServeHTTP(w, r)
+	}))
+	t.Cleanup(server.Close)
+	p.File = harness.WritePoolLines(t, p.Dir, strings.Replace(harness.PoolLine(ahead), ahead.Find, server.URL, 1), harness.PoolLine(behind))
+	p.StartAssigner(t, harness.AnyPort, "--replication", "2", "--listen-metrics", harness.AnyPort)
 	o := &observed{t: t, dir: p.Dir, daemons: map[string]string{"assigner": p.Assigner.AwaitReady().Metrics}}
-	ahead, behind := p.Indexers[0], p.Indexers[1]
 	publisher := newLeaver(t, "goes away")
 	publisher.Add("first", harness.Multihashes("on both", 10))
 	publisher.Announce(p.Announce)
@@ -33,21 +48,12 @@ func TestAlertsWhenAReplicaStaysBehind(t *testing.T) {
 	o.untilHealthy()
 
 	f := o.after(func() {
-		ahead.Kill()
-		publisher.Add("abandoned", harness.Multihashes("on one", 10))
-		publisher.Announce(behind.Ingest)
-		harness.UntilDone(t, behind.Ingest, publisher.Chain)
 		behind.Kill()
+		publisher.Add("second", harness.Multihashes("on one", 10))
+		publisher.Announce(p.Announce)
+		harness.UntilDone(t, ahead.Ingest, publisher.Chain)
 		publisher.leave()
-
-		ahead.Restart()
-		restored := newLeaver(t, "goes away")
-		restored.Add("first", harness.Multihashes("on both", 10))
-		restored.Add("second", harness.Multihashes("on the other", 10))
-		restored.Add("third", harness.Multihashes("also on the other", 10))
-		restored.Announce(p.Announce)
-		harness.UntilDone(t, ahead.Ingest, restored.Chain)
-		restored.leave()
+		isCut.Store(true)
 		behind.Restart()
 	}, map[string]string{"assigner": "replica-behind"})
 	f.fires(t, p.Dir, map[string][]string{"SignpostReplicaBehind": {"assigner"}})

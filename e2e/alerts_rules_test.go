@@ -342,9 +342,8 @@ func TestAlertsAreEachTestedWithAFault(t *testing.T) {
 			fired[string(m[1])] = true
 		}
 	}
-	const causedOnlyByBugs = "SignpostStoreInconsistent" // no input or fault is known to violate the store's invariants
 	for name := range alertRules(t) {
-		if !fired[name] && name != causedOnlyByBugs {
+		if !fired[name] {
 			t.Errorf("no test has alert %s fire on a real fault", name)
 		}
 	}

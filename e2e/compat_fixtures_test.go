@@ -13,7 +13,6 @@ import (
 	"testing"
 
 	"github.com/signpost-index/signpost/e2e/internal/harness"
-	"github.com/signpost-index/signpost/internal/cluster/protocol"
 )
 
 // TestFixturesOpen starts the current binary on each fixture in fixturesDir. While no publisher is reachable, it must give the answers
@@ -113,12 +112,12 @@ func (f *openedFixture) awaitLookups(when string, before, want batchResults) {
 	}
 }
 
-// withoutMissedRemovals omits the batches whose removal one replica has missed, if the pool migrates to segments. Older stores forget
-// their removals, so the migration takes the union of the replicas, and only the publisher's chain can correct that.
+// withoutMissedRemovals omits the batches whose removal one replica has missed. Older stores forget their removals, so the
+// migration takes the union of the replicas, and only the publisher's chain can correct that.
 func (f *openedFixture) withoutMissedRemovals(lookups batchResults) batchResults {
 	lookups = maps.Clone(lookups)
 	maps.DeleteFunc(lookups, func(batch string, results []string) bool {
-		return protocol.Segments && len(results) == 0 && slices.Contains(f.Stale, batch)
+		return len(results) == 0 && slices.Contains(f.Stale, batch)
 	})
 	return lookups
 }

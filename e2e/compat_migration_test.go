@@ -18,7 +18,6 @@ import (
 	"time"
 
 	"github.com/signpost-index/signpost/e2e/internal/harness"
-	"github.com/signpost-index/signpost/internal/cluster/protocol"
 )
 
 var migratedAds = flag.Int("migrated-ads", 300,
@@ -30,8 +29,8 @@ const upgradeRemedy = "stop all machines, upgrade all, and start all"
 // olderBinaryForMigration returns the path of a binary that precedes segments, or skips the test.
 func olderBinaryForMigration(t *testing.T) string {
 	older := os.Getenv(olderEnv)
-	if older == "" || !protocol.Segments {
-		t.Skip("it needs segments, and an older binary in " + olderEnv + "; run GOFLAGS=-tags=segments make upgrade")
+	if older == "" {
+		t.Skip("it needs an older binary in " + olderEnv + "; run make upgrade")
 	}
 	return older
 }

@@ -285,8 +285,7 @@ func (p *outgrownPool) describe() string {
 		fmt.Fprintf(&b, "\n%s: %d entries, %d deleted, %.0f %% full, frozen %t", m.Name, live, all-live, node.Usage, node.Frozen)
 		roles, _ := m.api.Roles(p.t.Context(), "")
 		for _, r := range roles.Publishers {
-			fmt.Fprintf(&b, "; %s of %v, spans %v, borrowed %v, checkpoint %s, height %d, top %d, above %d, pending %d",
-				r.Role, r.Ranges, r.Spans, r.Borrowed, r.Mark, r.Height, r.Top, r.Above, r.Pending)
+			fmt.Fprintf(&b, "; %s, checkpoint %s, height %d, pending %d, log %+v", r.Role, r.Mark, r.Height, r.Pending, r.Log)
 		}
 	}
 	var heights []string

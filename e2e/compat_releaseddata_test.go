@@ -124,6 +124,13 @@ func (s releasedSet) unpack(t testing.TB, kind, dir string) {
 	if err := unpackTree(f, dir); err != nil {
 		t.Fatalf("unpack %s: %v", f.Name(), err)
 	}
+	// An upgrade keeps a directory in place. With these files, an indexer would notice the copy, and treat it as a restored backup.
+	nested, _ := filepath.Glob(filepath.Join(dir, "*", "identity"))
+	for _, path := range append(nested, filepath.Join(dir, "identity")) {
+		if err := os.RemoveAll(path); err != nil {
+			t.Fatal(err)
+		}
+	}
 }
 
 // chain returns a publisher that serves the named chain from dir/chains at a new address.

@@ -15,7 +15,6 @@ import (
 	"testing"
 
 	"github.com/signpost-index/signpost/e2e/internal/harness"
-	"github.com/signpost-index/signpost/internal/cluster/protocol"
 )
 
 // manualReader follows one page of the manual on a pool of signpost serve. It also does what the text between the commands asks for.
@@ -92,9 +91,6 @@ func (r *manualReader) follow(b block) {
 		r.upgrade(b)
 	case has("pool reindex"):
 		b.text += " INDEXER" // by default it selects the damaged indexers, and this pool has none
-		r.mustRun(b)
-	case protocol.Segments && has("store remove-provider") && !has("--whole-pool"):
-		b.text += " --whole-pool" // the manual describes the released product; see doc/engineers/segments-operations.md
 		r.mustRun(b)
 	case has("restore FOLDER"):
 		r.restoreTwoMachines(b)

@@ -1,75 +1,58 @@
 package e2e
 
 import (
-	"cmp"
 	"fmt"
 	"math/rand/v2"
 	"net/http"
 	"net/url"
 	"path/filepath"
 	"slices"
-	"strings"
-	"syscall"
 	"testing"
 	"time"
 
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/assigner"
 	"github.com/signpost-index/signpost/e2e/internal/harness"
-	"github.com/signpost-index/signpost/internal/cluster/protocol"
 	"github.com/signpost-index/signpost/internal/content/segment"
 	"github.com/signpost-index/signpost/internal/testutil/seedtest"
 )
 
-// The log messages that mark the two steps of a handoff. First the source (the old owner) closes the publisher, which means that it
-// stops ingesting the publisher's new content. Then the target (the new owner) takes the publisher over.
+// handoffStep is a point in the move of a publisher. The target becomes an owner first, and the source then withdraws its log.
+type handoffStep string
+
 const (
-	closedLine = `"publisher closed"`
-	takenLine  = `"publisher taken over"`
+	afterRequest    handoffStep = "after the request"
+	afterTakeover   handoffStep = "after the takeover"
+	afterWithdrawal handoffStep = "after the withdrawal"
 )
 
 // handoffKill describes which process is killed at which point of a handoff.
 type handoffKill struct {
 	victim string // assigner, source or target
-	when   string
-	// stop, if true, suspends the target from before the handoff until after the kill. The kill can then happen after the source has closed
-	// the publisher, but before the target has taken it over.
-	stop  bool
-	line  string // the log message that triggers the kill; if empty, the request to move the publisher triggers it
-	after time.Duration
+	when   handoffStep
+	after  time.Duration
 }
 
 // TestKillAtAnyStepOfAHandoff sends SIGKILL to the assigner, the source or the target of a handoff, while the publisher keeps publishing.
-// The kill happens right after the handoff is requested, between its two steps, or after the takeover. Once all processes run again, the
-// publisher must have one owner, and every multihash must be found. The ranges of the chain that the indexers store must cover it without
-// gaps or overlap.
+// Once all processes run again, the publisher must have one owner, and every multihash must be found and stored once.
 func TestKillAtAnyStepOfAHandoff(t *testing.T) {
 	t.Parallel()
 	kills := []handoffKill{
-		{"assigner", "between close and takeover", true, closedLine, 0},
-		{"source", "between close and takeover", true, closedLine, 0},
-		{"target", "between close and takeover", true, closedLine, 0},
-		{"assigner", "right after the takeover", false, takenLine, 0},
-		{"source", "right after the request", false, "", 0},
-		{"target", "right after the takeover", false, takenLine, 0},
-	}
-	if protocol.Segments { // there, the target becomes an owner first, and the source then withdraws its log
-		kills = nil
-		for _, line := range []string{"", takenLine, closedLine} {
-			for _, victim := range []string{"source", "target"} {
-				kills = append(kills, handoffKill{victim: victim, when: cmp.Or(line, "right after the request"), line: line})
-			}
-		}
-		kills = slices.Insert(kills, 4, handoffKill{victim: "assigner", when: takenLine, line: takenLine})
+		{victim: "source", when: afterRequest},
+		{victim: "target", when: afterRequest},
+		{victim: "source", when: afterTakeover},
+		{victim: "target", when: afterTakeover},
+		{victim: "assigner", when: afterTakeover},
+		{victim: "source", when: afterWithdrawal},
+		{victim: "target", when: afterWithdrawal},
 	}
 	seed := seedtest.Seed(t)
 	if harness.Soak() {
 		rng := rand.New(rand.NewPCG(seed, 2))
 		for len(kills) < 40 {
-			k := handoffKill{when: "somewhen", after: time.Duration(rng.Int64N(int64(40 * time.Millisecond)))}
+			k := handoffKill{after: time.Duration(rng.Int64N(int64(40 * time.Millisecond)))}
 			k.victim = []string{"assigner", "source", "target"}[rng.IntN(3)]
-			k.line = []string{"", closedLine, takenLine}[rng.IntN(3)]
-			k.stop = !protocol.Segments && k.line != takenLine && rng.IntN(3) == 0
+			k.when = []handoffStep{afterRequest, afterTakeover, afterWithdrawal}[rng.IntN(3)]
 			kills = append(kills, k)
 		}
 	}
@@ -120,7 +103,7 @@ func killAt(t *testing.T, p *harness.Pool, k handoffKill, b *harness.Ledger, sou
 	for _, ix := range p.Indexers { // the assigner may not have polled a restarted indexer yet
 		harness.Eventually(t, ix.Name+" is active to the assigner", func() error { return stateIs(p, ix, assigner.StateActive) })
 	}
-	for range 3 { // these ads are still being ingested when the source closes the publisher
+	for range 3 { // these ads are still being ingested when the handoff starts
 		b.Publish(10)
 	}
 	b.Withdraw(len(b.Ads) - 4)
@@ -128,27 +111,16 @@ func killAt(t *testing.T, p *harness.Pool, k handoffKill, b *harness.Ledger, sou
 	b.Announce(p.Announce)
 	of := map[string]*harness.Process{"assigner": p.Assigner, "source": source.Process, "target": target.Process}
 	victim := of[k.victim]
-	closed, taken := len(source.Log()), len(target.Log())
-	if k.stop {
-		target.Hang()
-	}
 	moveInPool(t, p, b, source, target)
-	switch {
-	case protocol.Segments && k.line == closedLine:
-		awaitOwnership(t, source, b, false)
-	case protocol.Segments && k.line == takenLine:
+	switch k.when {
+	case afterTakeover:
 		awaitOwnership(t, target, b, true)
-	case k.line == closedLine:
-		processLogs(source.Process, closed, closedLine)
-	case k.line == takenLine:
-		processLogs(target.Process, taken, takenLine)
+	case afterWithdrawal:
+		awaitOwnership(t, source, b, false)
 	}
 	<-time.After(k.after)
 	victim.Kill()
 	harness.Client.CloseIdleConnections()
-	if k.stop && k.victim != "target" {
-		target.Signal(syscall.SIGCONT)
-	}
 	switch k.victim {
 	case "assigner":
 		p.RestartAssigner(t)
@@ -181,18 +153,5 @@ func moveInPool(t *testing.T, p *harness.Pool, b *harness.Ledger, from, to *harn
 	}
 	if a, err := harness.Do(req); err != nil || a.Status != http.StatusOK {
 		t.Fatalf("move: %d %s, %v", a.Status, a.Body, err)
-	}
-}
-
-// processLogs waits until text appears in the process's log. The argument beyond is the byte offset at which the search starts. It polls every
-// millisecond, because the caller has to act immediately afterwards.
-func processLogs(p *harness.Process, beyond int, text string) {
-	p.T.Helper()
-	tick := time.NewTicker(time.Millisecond)
-	defer tick.Stop()
-	for deadline := time.Now().Add(harness.Patience); !strings.Contains(p.Log()[beyond:], text); <-tick.C {
-		if time.Now().After(deadline) {
-			p.T.Fatalf("%s has not logged %s within %v; see %s", p.Name, text, harness.Patience, p.Stderr)
-		}
 	}
 }

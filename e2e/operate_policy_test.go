@@ -7,7 +7,6 @@ import (
 	"testing"
 
 	"github.com/signpost-index/signpost/e2e/internal/harness"
-	"github.com/signpost-index/signpost/internal/cluster/protocol"
 )
 
 func TestPolicyCommandsApplyToAllMachines(t *testing.T) {
@@ -55,10 +54,8 @@ func TestProviderIsDeletedAtAFormerOwner(t *testing.T) {
 	former.Expect(t, "freeze", 0)
 	former.AwaitOutput(t, "pool explain "+id, "holder "+former.ID)
 
-	if protocol.Segments {
-		former.Expect(t, "store remove-provider "+id, 1, "--whole-pool")
-		former.Expect(t, "store remove-provider "+id+" --admin "+former.Pool, 1, "--whole-pool")
-	}
+	former.Expect(t, "store remove-provider "+id, 1, "--whole-pool")
+	former.Expect(t, "store remove-provider "+id+" --admin "+former.Pool, 1, "--whole-pool")
 	former.Expect(t, "store remove-provider "+id+" --whole-pool", 0)
 	former.AwaitOutput(t, "store status --json", `"Records":0,`)
 	former.Expect(t, "policy allow "+id, 0)

@@ -189,7 +189,7 @@ func (s *poolPageStory) freezeIsTold(t *testing.T) {
 	})
 	s.state(tb, s.owner, "frozen")
 	tells(tb, `(?s)Events.*is frozen`)
-	tells(tb, `(?s)Events.*moved from `+s.alias(s.owner)+` to `+s.alias(s.other)+`: its owner is frozen`)
+	tells(tb, `(?s)Events.*assigned to `+s.alias(s.other)+`: its owner is frozen`)
 	text := read(tb, "text", chromedp.Text(pageBody))
 	if strings.Contains(text, "not for everybody") {
 		t.Errorf("what an operator said is told to anybody:\n%s", text)
@@ -290,10 +290,13 @@ func (s *poolPageStory) forged(t *testing.T) {
 func (s *poolPageStory) drainHasProgress(t *testing.T) {
 	tb := s.browser.open(t)
 	s.visit(tb, s.Announce, "")
+	s.asks(t, "freeze", s.owner.ID) // otherwise the drain could end between two refreshes of the page
+	s.state(tb, s.owner, "frozen")
 	s.asks(t, "drain", s.other.ID)
 	s.state(tb, s.other, "draining")
-	tells(tb, `(content of [0-9]+ of [0-9]+ publishers is on other indexers|it is empty and can be removed)`)
+	tells(tb, `other indexers have 0 B of [0-9.]+ (B|KiB)|content of 0 of 1 publishers is on other indexers`)
 	s.asks(t, "undrain", s.other.ID)
+	s.asks(t, "unfreeze", s.owner.ID)
 	s.state(tb, s.other, "active")
 	tb.stayedAt(s.Announce)
 }

@@ -68,7 +68,7 @@ func samplePool(t testing.TB) (*poolpage.Pool, *poolpage.Detail) {
 	}
 	p.Standings = map[judge.State]int{judge.Silent: 1, judge.Failing: 1, judge.Waiting: 1, judge.Indexing: 1, judge.Indexed: 1200}
 	p.Steps = []poolpage.Steps{{Kind: "handoff", Why: "its owner is frozen", On: nodes[0], From: nodes[2], Total: 120, Done: 44}}
-	p.Next = []poolpage.Steps{{Kind: "handoff", Why: "load is uneven", On: nodes[6], From: nodes[0], Total: 12}, {Kind: "backfill", Why: "older ads are on too few indexers", On: nodes[1], Total: 1}}
+	p.Next = []poolpage.Steps{{Kind: "handoff", Why: "load is uneven", On: nodes[6], From: nodes[0], Total: 12}, {Kind: "assign", Why: "it has too few owners", On: nodes[1], Total: 1}}
 	p.Leaving = []poolpage.Leaving{{Node: nodes[5], Drained: true, Since: now.Add(-time.Hour), Why: "the machine is returned", Owned: 155, OwnedTotal: 190, Held: 60, HeldTotal: 260}}
 	for i, kind := range []string{"assign", "handoff", "assign", "member", "release"} {
 		e := poolpage.Event{

@@ -23,7 +23,6 @@ import (
 	"github.com/signpost-index/signpost/e2e/internal/harness"
 	"github.com/signpost-index/signpost/ingest/ipnisync/ipnihttp"
 	"github.com/signpost-index/signpost/ingest/schema"
-	"github.com/signpost-index/signpost/internal/cluster/protocol"
 )
 
 // handOffWithin is the time limit for handing off all publishers of an indexer.
@@ -54,9 +53,7 @@ func TestHandoffOfManyPublishersWithinAMinute(t *testing.T) {
 
 	harness.CommandOK(t, "freeze", "--admin", from.Admin)
 	began = time.Now()
-	untilHas(t, to, n, func(r admin.PublisherRole) bool {
-		return r.Role == admin.RoleOwner && (protocol.Segments || r.Continued.String() == from.ID) && r.Height == 1
-	})
+	untilHas(t, to, n, func(r admin.PublisherRole) bool { return r.Role == admin.RoleOwner && r.Height == 1 })
 	untilHas(t, from, n, func(r admin.PublisherRole) bool { return r.Role == admin.RoleHolder })
 	took := time.Since(began)
 	t.Logf("%d publishers were handed off in %v", n, took.Round(time.Millisecond))

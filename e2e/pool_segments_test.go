@@ -13,22 +13,11 @@ import (
 	"github.com/signpost-index/signpost/assigner"
 	"github.com/signpost-index/signpost/e2e/internal/harness"
 	"github.com/signpost-index/signpost/internal/cluster/poolpolicy"
-	"github.com/signpost-index/signpost/internal/cluster/protocol"
 	"github.com/signpost-index/signpost/internal/content/backupfile"
 )
 
-// This file has the promises that only a pool with segments makes. make segments runs it.
-
-func requireSegments(t *testing.T) {
-	t.Helper()
-	if !protocol.Segments {
-		t.Skip("requires the build tag segments")
-	}
-	t.Parallel()
-}
-
 func TestDrainShowsItsProgressInBytes(t *testing.T) {
-	requireSegments(t)
+	t.Parallel()
 	machines := harness.StartServePool(t, harness.WorkDir(t), "--rebalance-moves", "0")
 	b := harness.NewLedger(t, "drained")
 	b.Publish(20_000)
@@ -73,7 +62,7 @@ func TestDrainShowsItsProgressInBytes(t *testing.T) {
 }
 
 func TestDiscardedReplicaIsCopiedAgain(t *testing.T) {
-	requireSegments(t)
+	t.Parallel()
 	machines := harness.StartServePool(t, harness.WorkDir(t), "--rebalance-moves", "0")
 	b := publishAndFind(t, machines[0].HTTP, "discarded")
 	id := b.ID.String()
@@ -91,7 +80,7 @@ func TestDiscardedReplicaIsCopiedAgain(t *testing.T) {
 }
 
 func TestOlderDiskDoesNotReviveExpiredContent(t *testing.T) {
-	requireSegments(t)
+	t.Parallel()
 	dir := harness.WorkDir(t)
 	timers := []string{"--poll-interval", "1s", "--poll-retry", "1s", "--deactivate-after", "2s", "--remove-after", "4s"}
 	// With one replica, no other store has voted, or can tell the restored one of the expiry.

@@ -6,7 +6,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"testing"
 	"time"
 
@@ -83,23 +82,18 @@ func TestPublishRestoresBackup(t *testing.T) {
 	run("after the handoff", writeTree(t, dir, 4))
 	run("and more", writeTree(t, dir, 5))
 
-	// The first owner has content that exists nowhere else, so its drain cannot finish. The pool must explain why.
-	harness.Spawn(t, dir, "publisher at last", harness.PublishArgs(data, listen, p.Announce, p.Frontend)...).Event("indexed")
+	// The first owner has content that the publisher no longer serves. Its drain must copy that too.
 	if r := p.Command(t, "drain", before[0].ID); r.Code != 0 {
 		t.Fatalf("drain: %d %s", r.Code, r.Stderr)
 	}
-	publisher := before[0].Roles()[0].Publisher.String()
-	harness.Eventually(t, "the pool says why the drain does not end", func() error {
-		if r := p.Command(t, "explain", publisher); !strings.Contains(strings.Join(strings.Fields(r.Stdout), " "), "content that the publisher no longer serves") {
-			return errors.New(r.Stdout)
+	harness.Eventually(t, "the drained indexer can be removed", func() error {
+		if r := p.Command(t, "remove", before[0].ID); r.Code != 0 {
+			return errors.New(r.Stderr)
 		}
 		return nil
 	})
-	if r := p.Command(t, "remove", before[0].ID); r.Code == 0 {
-		t.Error("an indexer was removed that has content which no other can fetch")
-	}
 	for _, added := range all {
-		rootIsFound(t, p.Frontend, added)
+		rootIsFound(t, p.Others(before[0])[0].Find, added)
 	}
 }
 

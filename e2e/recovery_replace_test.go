@@ -1,8 +1,10 @@
 package e2e
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/signpost-index/signpost/e2e/internal/harness"
@@ -67,7 +69,12 @@ func TestDamagedStoreIsReplaced(t *testing.T) {
 			harness.CommandOK(t, "store", "compact", "--admin", damaged.Admin)
 
 			damage(t, damaged)
-			processLogs(damaged.Process, 0, "moved damaged files aside")
+			harness.Eventually(t, "the indexer has replaced its store", func() error {
+				if !strings.Contains(damaged.Log(), "moved damaged files aside") {
+					return errors.New("it has not logged that")
+				}
+				return nil
+			})
 			harness.Eventually(t, "the indexer has its content again", func() error { return want.Check(damaged.Find) })
 			if kept, err := filepath.Glob(filepath.Join(damaged.Dir, "quarantine", "*")); err != nil || len(kept) != 1 {
 				t.Errorf("got the quarantined stores %v, %v; want one", kept, err)

@@ -18,7 +18,6 @@ import (
 	"time"
 
 	"github.com/signpost-index/signpost/e2e/internal/harness"
-	"github.com/signpost-index/signpost/internal/cluster/protocol"
 )
 
 // This file has the subtests of TestServePool and TestServeAlone about authentication, auditing and secrets.
@@ -26,17 +25,13 @@ import (
 // testPrivateRoutes checks that the routes for members are not served on the ports that need no authentication.
 func (p *threatPool) testPrivateRoutes(t *testing.T) {
 	member := memberHTTP(t, p.primary.Dir)
-	copyPath := "/signpost/v1/copy"
-	if protocol.Segments {
-		copyPath = "/signpost/v1/segments/postings"
-	}
 	for _, route := range []struct{ method, service, path string }{
 		{"GET", "", "/signpost/v1/roles"},
 		{"GET", "", "/debug/pprof/"},
 		{"POST", "", "/signpost/members"},
-		{"PUT", "", "/signpost/v1/assigners"},              // registers an assigner
-		{"POST", "/signpost/find", copyPath},               // copies the index
-		{"GET", "/signpost/assigner", "/signpost/v1/pool"}, // carries the report of a frontend
+		{"PUT", "", "/signpost/v1/assigners"},                        // registers an assigner
+		{"POST", "/signpost/find", "/signpost/v1/segments/postings"}, // copies the index
+		{"GET", "/signpost/assigner", "/signpost/v1/pool"},           // carries the report of a frontend
 		{"GET", "/signpost/pool", "/signpost/v1/intents"},
 	} {
 		full := route.service + route.path

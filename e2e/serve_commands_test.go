@@ -14,7 +14,6 @@ import (
 
 	"github.com/signpost-index/signpost/assigner"
 	"github.com/signpost-index/signpost/e2e/internal/harness"
-	"github.com/signpost-index/signpost/internal/cluster/protocol"
 	"github.com/signpost-index/signpost/internal/serve/membership"
 )
 
@@ -61,7 +60,7 @@ func splitByOwnership(t *testing.T, machines []*harness.Served, c *harness.Chain
 	return owners, other
 }
 
-// fetchersAmong returns the owners that fetch a chain from its publisher. With segments, only the reader does.
+// fetchersAmong returns the owners that fetch a chain from its publisher, once there is only one: the reader.
 func fetchersAmong(t *testing.T, owners []*harness.Served, c *harness.Chain) (fetchers []*harness.Served) {
 	t.Helper()
 	harness.Eventually(t, "the chain has a reader", func() error {
@@ -71,9 +70,9 @@ func fetchersAmong(t *testing.T, owners []*harness.Served, c *harness.Chain) (fe
 		}
 		fetchers = slices.DeleteFunc(slices.Clone(owners), func(m *harness.Served) bool {
 			reads := func(p assigner.Place) bool { return p.Reads && p.Indexer.String() == m.ID }
-			return protocol.Segments && !slices.ContainsFunc(explained.Places, reads)
+			return !slices.ContainsFunc(explained.Places, reads)
 		})
-		if protocol.Segments && len(fetchers) != 1 {
+		if len(fetchers) != 1 {
 			return fmt.Errorf("got %+v", explained.Places)
 		}
 		return nil
@@ -229,11 +228,8 @@ func TestCommandsFindTheRightMember(t *testing.T) {
 		}
 		return nil
 	})
-	if protocol.Segments { // the log brings the resync to the other owner when that returns
-		other.Expect(t, "ad resync "+id, 0, "at "+owners[1].Pool+", for all replicas")
-		return
-	}
-	other.Expect(t, "ad resync "+id, 1, "done at "+owners[1].Pool, "failed at "+owners[0].Pool)
+	// The log brings the resync to the other owner when that returns.
+	other.Expect(t, "ad resync "+id, 0, "at "+owners[1].Pool+", for all replicas")
 }
 
 func TestCommandsOnAMemberThatIsCutOff(t *testing.T) {

@@ -6,9 +6,10 @@ import (
 	"net/http"
 	"testing"
 
-	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
 
+	"github.com/signpost-index/signpost/internal/content/facts"
+	"github.com/signpost-index/signpost/internal/testutil/storefill"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -25,25 +26,20 @@ func TestStatusRequestsDoNotReadTheBacklog(t *testing.T) {
 	cost := func(backlog int) (allocs float64) {
 		id, err := peer.IDFromPrivateKey(newKey(t))
 		must(err)
-		ads := make([]store.AdRef, backlog+1)
-		prev := cid.Undef
-		for i := range ads {
-			ad := cid.NewCidV1(cid.DagJSON, mustSum(fmt.Append(nil, id, i)))
-			ads[i] = store.AdRef{Ad: ad, Prev: prev, Pos: store.Position(i + 1)}
-			prev = ads[i].Ad
+		chain := storefill.NewChain(id, id)
+		chain.Addrs = []string{"/dns/a"}
+		var ads []store.Advertisement
+		for i := range backlog + 1 {
+			ads = append(ads, chain.Next(facts.Addition, fmt.Sprint(i), "m"))
 		}
-		head := ads[backlog]
-		must(n.ix.store.AddPending(id, ads))
-		w, err := n.ix.store.Begin(store.Ad{AdRef: head, Publisher: id, Provider: id})
-		must(err)
-		_, err = w.Commit(store.Effect{Verdict: store.Applied, Provider: &store.ProviderUpdate{Addrs: []string{"/dns/a"}}})
-		must(err)
+		must(storefill.Record(n.ix.store.Reader, id, ads...))
+		must(storefill.Upload(n.ix.store.Reader, id, chain.Head, testMH(backlog)))
 		must(n.ix.store.Sync())
 
 		allocs = math.Inf(1)
 		for range 5 { // take the minimum, to exclude allocations by the indexer's background work
 			allocs = min(allocs, testing.AllocsPerRun(1, func() {
-				for _, url := range []string{n.find + "/providers/" + id.String(), n.ingest + "/sync/status/ad/" + head.Ad.String()} {
+				for _, url := range []string{n.find + "/providers/" + id.String(), n.ingest + "/sync/status/ad/" + chain.Head.String()} {
 					if status, _, body := n.call(http.MethodGet, url, ""); status != http.StatusOK {
 						t.Fatalf("GET %s: got status %d, want 200: %s", url, status, body)
 					}

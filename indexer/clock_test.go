@@ -55,8 +55,9 @@ func TestRestoreWaitIsNotEndedByOutdatedReplica(t *testing.T) {
 	}
 	n, other := startNode(t, first), startNode(t, second)
 	meet(t, 1, n, other)
-	n.eventually("the publisher is unreachable", func() bool { return n.ix.copier.PublisherUnavailable(g.info.ID) })
-	n.ix.restored.CatchUp(t.Context(), n.ix.copier)
+	n.eventually("the publisher is unreachable", func() bool { return n.ix.liveness.IsFailing(g.info.ID) })
+	n.eventually("it follows the other owner", func() bool { return len(n.ix.member.FollowedOwners(g.info.ID)) == 1 })
+	n.ix.restored.CatchUp(t.Context())
 	if !n.ix.restored.Waiting(g.info.ID) {
 		t.Fatal("the indexer does not wait for the publisher")
 	}

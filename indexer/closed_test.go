@@ -7,14 +7,10 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/announce/message"
-	"github.com/signpost-index/signpost/store"
 )
 
 // TestClosedPublisherCanWithdrawButNotAdd stops a publisher as --follow-only does. A denied one is treated alike.
 func TestClosedPublisherCanWithdrawButNotAdd(t *testing.T) {
-	if !store.Segments {
-		t.Skip("only a store with segments follows closed publishers")
-	}
 	t.Parallel()
 	n, a := startNode(t, nil), newAuthor(t)
 	a.publish("withdrawn", "metadata")

@@ -5,16 +5,12 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"fmt"
-	"time"
 
 	"github.com/libp2p/go-libp2p/core/peer"
-	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/signpost-index/signpost/announce/message"
-	"github.com/signpost-index/signpost/indexer/internal/backfill"
 	"github.com/signpost-index/signpost/indexer/internal/catalog"
 	"github.com/signpost-index/signpost/indexer/internal/chainstatus"
-	"github.com/signpost-index/signpost/indexer/internal/copies"
 	"github.com/signpost-index/signpost/indexer/internal/diskwatch"
 	"github.com/signpost-index/signpost/indexer/internal/handover"
 	"github.com/signpost-index/signpost/indexer/internal/intake"
@@ -50,10 +46,6 @@ func (ix *Indexer) poolMapChanged() {
 	if ix.member != nil {
 		ix.member.MembersChanged()
 	}
-	ix.copier.Wake()
-	for publisher := range ix.poolMap.View().Boundaries() {
-		ix.store.ChangeLog.Note(publisher) // the layout of its role may have changed
-	}
 }
 
 func (ix *Indexer) newCatalog() catalog.View {
@@ -80,7 +72,6 @@ func (ix *Indexer) openLiveness() (*liveness.Tracker, error) {
 		Store:      ix.store,
 		Admit:      ix.admitPoll,
 		Head:       follow.HeadsFrom(ix.client),
-		Removed:    ix.reconciler.SweepSoon,
 		Polling:    ix.cfg.Polling,
 		Log:        ix.log,
 		Registerer: ix.registry,
@@ -112,53 +103,19 @@ func (ix *Indexer) newLagWatch() *lag.Watch {
 			publishers, _ := ix.store.Inventory.Counts()
 			return publishers
 		},
-		Progress:     ix.store.ProgressSummary,
-		Awaited:      ix.ingester.Awaited,
-		Reprocessing: ix.copier.Gap,
-		Registerer:   ix.registry,
+		Progress:   ix.store.ProgressSummary,
+		Awaited:    ix.ingester.Awaited,
+		Registerer: ix.registry,
 	})
 }
 
 func (ix *Indexer) newHandover() *handover.Handover {
 	return handover.New(handover.Config{
-		Self:       ix.id,
-		Store:      ix.store,
-		Policy:     ix.policy,
-		Liveness:   ix.liveness,
-		Ingester:   ix.ingester,
-		Catalog:    ix.catalog,
-		Reconciler: ix.reconciler,
-		Log:        ix.log,
-	})
-}
-
-func (ix *Indexer) newCopier() *backfill.Copier {
-	var registerer prometheus.Registerer = ix.registry
-	if ix.member != nil {
-		registerer = prometheus.NewRegistry() // the member exports the progress of copies
-	}
-	return backfill.New(backfill.Config{
-		Host:        ix.cfg.host,
-		Self:        ix.id,
-		DataDir:     ix.cfg.DataDir,
-		IndexSecret: ix.cfg.IndexSecret,
-		StoreMemory: ix.cfg.StoreMemory,
-		Costs:       ix.cfg.copyCosts,
-		Store:       ix.store,
-		Policy:      ix.policy,
-		Liveness:    ix.liveness,
-		Handover:    ix.handover,
-		PoolMap:     ix.poolMap,
-		CurrentFor: func(p copies.Part) time.Duration {
-			return ix.restored.CurrentFor(p.Publisher, ix.copier.PublisherUnavailable(p.Publisher), p.Failing)
-		},
-		Incomplete: ix.damage.Incomplete,
-		Untried:    ix.ingester.FirstAttemptPending,
-		Space:      ix.space,
-		IsFull:     func() bool { return ix.disk.IsFull() || ix.disk.IsOwnOnly() },
-		Repaired:   ix.repaired,
-		Log:        ix.log,
-		Registerer: registerer,
+		Store:    ix.store,
+		Policy:   ix.policy,
+		Liveness: ix.liveness,
+		Ingester: ix.ingester,
+		Log:      ix.log,
 	})
 }
 
@@ -169,7 +126,7 @@ func (ix *Indexer) space() diskwatch.Space {
 
 // noticeRestore marks the data directory as restored if its files have been replaced by copies.
 func (ix *Indexer) noticeRestore() error {
-	if ix.store.Reader == nil || ix.cfg.DataDir == "" || ix.cfg.storeFS != nil { // a simulated store is not in that directory
+	if ix.cfg.DataDir == "" || ix.cfg.storeFS != nil { // a simulated store is not in that directory
 		return nil
 	}
 	replaced, err := restore.MarkIfReplaced(ix.cfg.DataDir)
@@ -182,14 +139,14 @@ func (ix *Indexer) noticeRestore() error {
 
 func (ix *Indexer) openRestored() *restore.Tracker {
 	return restore.Open(restore.Config{
-		DataDir:     ix.cfg.DataDir,
-		Store:       ix.store,
-		Policy:      ix.policy,
-		Liveness:    ix.liveness,
-		Ingester:    ix.ingester,
-		OwnOnly:     ix.disk.IsOwnOnly,
-		HasSegments: ix.member != nil,
-		Log:         ix.log,
+		DataDir:  ix.cfg.DataDir,
+		Store:    ix.store,
+		Policy:   ix.policy,
+		Liveness: ix.liveness,
+		Ingester: ix.ingester,
+		OwnOnly:  ix.disk.IsOwnOnly,
+		Member:   ix.member,
+		Log:      ix.log,
 	})
 }
 
@@ -207,6 +164,10 @@ func (ix *Indexer) newReplicaReporter() *replica.Reporter {
 }
 
 func (ix *Indexer) newFinder() lookup.Finder {
+	logsName := string(ix.id)
+	if ix.member != nil {
+		logsName = ix.secretID()
+	}
 	return lookup.New(lookup.Config{
 		Store:    ix.store,
 		Policy:   ix.policy,
@@ -217,6 +178,7 @@ func (ix *Indexer) newFinder() lookup.Finder {
 		Replica:  ix.replica,
 
 		UnannouncedLoss: ix.damage.Unannounced,
+		LogsName:        logsName,
 	})
 }
 
@@ -309,11 +271,8 @@ func (ix *Indexer) newOperator() *maintenance.Operator {
 		Ingester:       ix.ingester,
 		Disk:           ix.disk,
 		Largest:        ix.largestIfFull,
-		Reconciler:     ix.reconciler,
 		PoolMap:        ix.poolMap,
-		Copier:         ix.copier,
 		Member:         ix.member,
-		Recent:         ix.recent,
 		Damage:         ix.damage,
 		Restored:       ix.restored,
 		Replica:        ix.replica,
@@ -346,10 +305,8 @@ func (ix *Indexer) newRoleKeeper() *poolapi.Keeper {
 		Reconciler:   ix.reconciler,
 		Handover:     ix.handover,
 		PoolMap:      ix.poolMap,
-		Copier:       ix.copier,
 		Replica:      ix.replica,
 		Reader:       ix.reader,
-		Repairer:     ix.repairer,
 		Member:       ix.member,
 		Damage:       ix.damage,
 		Rates:        &ix.rates,

@@ -17,7 +17,6 @@ import (
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/api/find/deny"
-	"github.com/signpost-index/signpost/indexer/internal/backfill"
 	"github.com/signpost-index/signpost/indexer/internal/liveness"
 	"github.com/signpost-index/signpost/ingest"
 	"github.com/signpost-index/signpost/internal/base/userinput"
@@ -178,7 +177,6 @@ type Config struct {
 
 	// Parameters of components that users cannot set. Zero selects the default.
 	coverageAge time.Duration
-	copyCosts   backfill.Costs
 }
 
 // DefaultScrubInterval is the default of Config.ScrubInterval.

@@ -20,8 +20,8 @@ import (
 	"github.com/signpost-index/signpost/internal/testutil/slowtest"
 )
 
-// reportCopies holds a client's copies of two reports of an indexer: its role for each publisher, and its coverage (the parts of each chain
-// that it stores). The client assembles them from deltas.
+// reportCopies holds a client's copies of two reports of an indexer: its role for each publisher, and its coverage (what it stores of each
+// publisher). The client assembles them from deltas.
 type reportCopies struct {
 	Roles        map[peer.ID]admin.PublisherRole
 	Covered      map[peer.ID]admin.CoveredPublisher
@@ -127,8 +127,7 @@ func randomEvent(n *node, rng *rand.Rand, authors []*author) string {
 		event = "open"
 		_, err = n.ix.Roles().Open(ctx, ids)
 	case 8:
-		event = "close"
-		_, err = n.ix.Roles().Close(ctx, ids)
+		event, err = "stop storing", n.stopStoring(a.info.ID)
 	case 9:
 		event = "release"
 		_, err = n.ix.Roles().Release(ctx, ids)
@@ -199,7 +198,7 @@ func (o *onePageTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 
 // TestLongReportsArriveAlthoughEachPollTimesOut uses reports that are so long that the indexer splits them into pages, with one request per
 // page. Each poll fails after one request, so the client must resume at the next page. The test also removes a publisher from the indexer
-// after each failed poll. The assembled report must equal the unpaged report that a client of an older release gets.
+// after each failed poll. The assembled report must equal the unpaged one.
 func TestLongReportsArriveAlthoughEachPollTimesOut(t *testing.T) {
 	slowtest.Mark(t)
 	t.Parallel()

@@ -7,8 +7,6 @@ import (
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/api/find"
-	"github.com/signpost-index/signpost/indexer/internal/copies"
-	"github.com/signpost-index/signpost/indexer/internal/peersync"
 	"github.com/signpost-index/signpost/indexer/internal/replication"
 	"github.com/signpost-index/signpost/internal/cluster/discovery"
 	"github.com/signpost-index/signpost/internal/cluster/poolpolicy"
@@ -112,9 +110,6 @@ func (ix *Indexer) memberHandler(ctx context.Context, next http.Handler) http.Ha
 	h := api.Below(poolpolicy.Path, poolpolicy.Handler(ix.policy.Pool), ix.poolPolicy.Gate(next))
 	if ix.member != nil {
 		h = api.Below(replication.Prefix, protocol.Require(ix.member.Handler(ctx)), h)
-	} else if len(ix.cfg.IndexSecret) > 0 { // without a secret, any client could compute the token
-		h = api.Below(copies.Path, protocol.Require(ix.copier.Handler(ctx.Done())), h)
-		h = api.Below(peersync.Prefix, protocol.Require(ix.repairer.Handler(ctx.Done())), h)
 	}
 	h = api.Below(discovery.Path, ix.directoryHandler(), h)
 	h = api.Below(admin.CoveragePath, admin.NewCoverageHandler(ix.Roles(), admin.HandlerConfig{Logger: ix.log}), h)

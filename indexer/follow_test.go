@@ -45,7 +45,7 @@ func TestFollowingIsMutual(t *testing.T) {
 	awaitHead := func(n *node, p *author) {
 		t.Helper()
 		start := time.Now()
-		n.eventually("the follower has the head", func() bool { return n.ix.store.Progress(p.info.ID).Mark.Ad == p.head })
+		n.eventually("the follower has the head", func() bool { return n.ix.store.ProgressSummary(p.info.ID).Mark.Ad == p.head })
 		t.Logf("the change arrived after %v", time.Since(start).Round(time.Millisecond))
 	}
 	one, two := newAuthor(t), newAuthor(t)

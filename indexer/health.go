@@ -35,7 +35,6 @@ func (ix *Indexer) newBoard() *health.Board {
 		{Code: health.StoreUnreadable, Look: func(time.Time) string { return errorString(ix.store.Condition().Unreadable) }},
 		{Code: health.StoreRestored, Look: func(time.Time) string { return ix.restored.Detail() }},
 		{Code: health.StoreSlow, Look: ix.storeSlow},
-		{Code: health.StoreInconsistent, Look: ix.storeInconsistent},
 	}...)
 	checks = append(checks, ix.lag.Checks()...)
 	checks = append(checks,
@@ -172,13 +171,4 @@ func (ix *Indexer) unfetched(time.Time) string {
 		detail += ": " + st.ScanHistory[0].Error
 	}
 	return detail
-}
-
-// storeInconsistent returns the detail of health.StoreInconsistent.
-func (ix *Indexer) storeInconsistent(now time.Time) string {
-	violation := ix.store.LastViolation()
-	if violation == nil || now.Sub(violation.Time) > recentWindow {
-		return ""
-	}
-	return violation.Err.Error()
 }

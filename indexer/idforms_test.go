@@ -2,8 +2,9 @@ package indexer
 
 import (
 	"bytes"
-	"encoding/json"
+	"io"
 	"net/http"
+	"net/http/httptest"
 	"regexp"
 	"slices"
 	"testing"
@@ -115,35 +116,12 @@ func TestBinaryContextIDsSurviveAHandoff(t *testing.T) {
 	t.Parallel()
 	// If these context IDs were encoded as JSON strings, the first two would become equal, and the third would become too long.
 	contexts := [][]byte{{0xff, 1}, {0xfe, 1}, bytes.Repeat([]byte{0x80}, schema.MaxContextIDBytes), []byte("text \ufffd")}
-	takeOver := func(t *testing.T, source, target *node, publisher peer.ID, edit func([]byte) []byte) {
-		offers, err := source.roleClient().Close(t.Context(), []peer.ID{publisher})
-		if err != nil {
-			t.Fatal(err)
-		}
-		offers[0].Providers[0] = json.RawMessage(edit(offers[0].Providers[0]))
-		out, err := target.roleClient().TakeOver(t.Context(), admin.TakeOver{From: source.ix.ID(), Offers: offers})
-		wantDone(t, out, err)
-	}
 	for name, test := range map[string]struct {
-		handOff func(t *testing.T, source, target *node, publisher peer.ID)
+		omitted *regexp.Regexp // from the source's list of providers
 		kept    [][]byte
 	}{
-		"through the assigner": {kept: contexts, handOff: func(t *testing.T, source, target *node, publisher peer.ID) {
-			takeOver(t, source, target, publisher, bytes.Clone)
-		}},
-		"from a frozen indexer": {kept: contexts, handOff: func(t *testing.T, source, target *node, publisher peer.ID) {
-			if err := source.ix.Admin().Freeze(t.Context()); err != nil {
-				t.Fatal(err)
-			}
-			if err := target.ix.Admin().Handoff(t.Context(), publisher, admin.Handoff{FrozenID: source.ix.ID(), FrozenURL: source.find}); err != nil {
-				t.Fatal(err)
-			}
-		}},
-		"from an indexer that sends only strings": {kept: contexts[3:], handOff: func(t *testing.T, source, target *node, publisher peer.ID) {
-			takeOver(t, source, target, publisher, func(info []byte) []byte {
-				return regexp.MustCompile(`,"ContextIDBytes":"[^"]*"`).ReplaceAll(info, nil)
-			})
-		}},
+		"from a Signpost indexer":                 {regexp.MustCompile(`^$`), contexts},
+		"from an indexer that sends only strings": {regexp.MustCompile(`,"ContextIDBytes":"[^"]*"`), contexts[3:]},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -162,7 +140,14 @@ func TestBinaryContextIDsSurviveAHandoff(t *testing.T) {
 				}}
 				c.add(schema.Advertisement{Provider: provider, ContextID: id, ExtendedProvider: extended}, mustSum(id), source)
 			}
-			test.handOff(t, source, target, c.info.ID)
+			succeed(t, source.ix.Admin().Freeze(t.Context()))
+			_, _, providers := source.call(http.MethodGet, source.find+"/providers", "")
+			frozen := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+				w.Header().Set("Content-Type", "application/json")
+				_, _ = io.WriteString(w, test.omitted.ReplaceAllString(providers, ""))
+			}))
+			defer frozen.Close()
+			succeed(t, target.ix.Admin().Handoff(t.Context(), c.info.ID, admin.Handoff{FrozenID: source.ix.ID(), FrozenURL: frozen.URL}))
 			for _, id := range test.kept {
 				mh := mustSum(append([]byte("later"), id...))
 				c.add(schema.Advertisement{Provider: provider, ContextID: id}, mh, target)

@@ -5,6 +5,9 @@
 //	(HTTP, gossip)             ▲
 //	                         admin (assigner, operators)
 //
+// An indexer is standalone, or accepts its publishers from an assigner. In the latter case, it shares its logs with the other members of
+// the pool if it has their index secret (internal/replication). Otherwise it reads its chains itself.
+//
 // Internal packages decide which publishers the indexer accepts, when it freezes, and how it accepts a handoff.
 // Package store maintains the index, and package ingest syncs advertisement chains.
 //
@@ -38,7 +41,6 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/api/find"
 	"github.com/signpost-index/signpost/api/health"
-	"github.com/signpost-index/signpost/indexer/internal/backfill"
 	"github.com/signpost-index/signpost/indexer/internal/catalog"
 	"github.com/signpost-index/signpost/indexer/internal/chainstatus"
 	"github.com/signpost-index/signpost/indexer/internal/damage"
@@ -51,7 +53,6 @@ import (
 	"github.com/signpost-index/signpost/indexer/internal/lookup"
 	"github.com/signpost-index/signpost/indexer/internal/maintenance"
 	"github.com/signpost-index/signpost/indexer/internal/meter"
-	"github.com/signpost-index/signpost/indexer/internal/peersync"
 	"github.com/signpost-index/signpost/indexer/internal/policy"
 	"github.com/signpost-index/signpost/indexer/internal/reading"
 	"github.com/signpost-index/signpost/indexer/internal/reconcile"
@@ -67,7 +68,6 @@ import (
 	"github.com/signpost-index/signpost/internal/cluster/hooks"
 	"github.com/signpost-index/signpost/internal/cluster/poolmap"
 	"github.com/signpost-index/signpost/internal/cluster/poolstate"
-	"github.com/signpost-index/signpost/internal/content/recent"
 	"github.com/signpost-index/signpost/internal/features/fallback"
 	"github.com/signpost-index/signpost/internal/features/follow"
 	"github.com/signpost-index/signpost/internal/features/metering"
@@ -103,11 +103,7 @@ type Indexer struct {
 	lookups     metrics.Lookups
 	rates       growth.Rates
 	since       time.Time           // when Open was called
-	member      *replication.Member // nil unless the pool has segments
-	copier      *backfill.Copier
-	recent      *recent.Cache      // nil unless the indexer is a pool member with an index secret
-	repairer    *peersync.Repairer // nil if recent is nil
-	repaired    prometheus.Counter
+	member      *replication.Member // nil unless the indexer is a pool member with an index secret
 	damage      *damage.Record
 	reconciler  *reconcile.Reconciler
 	jobs        *maintenance.JobRunner
@@ -200,7 +196,7 @@ func (ix *Indexer) open() error {
 	ix.store = st
 	ix.damage.SetStore(st)
 	ix.jobs = maintenance.NewJobRunner(st, ix.damage, ix.log)
-	ix.meter = meter.New(ix.jobs.Context(), st, ix.replicasOfSegments)
+	ix.meter = meter.New(ix.jobs.Context(), st, ix.poolMap.Replicas)
 	ix.checkpoints = ix.openCheckpoints()
 	ix.closers = append(ix.closers, st.Close, ix.checkpoints.Close, ix.jobs.Close)
 	if err := ix.openPolicy(); err != nil {
@@ -214,7 +210,7 @@ func (ix *Indexer) open() error {
 	if err := ix.openMirrors(); err != nil {
 		return err
 	}
-	ix.recent = ix.openRecent()
+	ix.deleteObsoleteFiles()
 	ix.disk, err = diskwatch.Open(diskwatch.Config{
 		Store:         st,
 		Inventory:     st.Inventory,
@@ -248,11 +244,8 @@ func (ix *Indexer) open() error {
 		MayPublish:  ix.policy.MayPublish,
 		MaySign:     ix.policy.MaySign,
 		Reached:     ix.liveness.Reached,
-		MayGiveUp:   func(since time.Time) bool { return ix.repairer.AllHaveExamined(since) },
-		Shared:      func(publisher peer.ID) bool { return ix.replica.IsShared(publisher) },
 		Mirror:      ix.mirror,
 		MirrorFrom:  ix.mirrorFrom,
-		Recent:      ix.recent,
 		MemoryBytes: ix.cfg.IngestMemory,
 		Processors:  ix.cfg.Processors,
 		Logger:      ix.log, Registerer: ix.registry, Tracers: ix.cfg.Tracers,
@@ -279,11 +272,7 @@ func (ix *Indexer) open() error {
 		return err
 	}
 	ix.restored = ix.openRestored()
-	ix.repaired = ix.newRepairedCounter()
-	ix.copier = ix.newCopier()
-	st.FindFork.Store(new(store.ForkFinder(ix.copier.FindFork)))
 	ix.lag = ix.newLagWatch()
-	ix.repairer = ix.newRepairer()
 	ix.replica = ix.newReplicaReporter()
 	ix.finder = ix.newFinder()
 	if ix.cfg.hooks.Opened != nil {
@@ -370,36 +359,19 @@ func (ix *Indexer) Run(ctx context.Context) error {
 	g.Go(ix.afterPolicy(ctx, ix.ingester.Run))
 	if ix.member != nil {
 		g.Go(ix.afterPolicy(ctx, ix.member.Run))
-	} else {
-		g.Go(ix.afterPolicy(ctx, ix.copier.Run))
+		g.Go(func() error { return ix.newRestorer().Run(ctx) })
 	}
 	g.Go(func() error { return ix.follower.Run(ctx) })
 	if len(ix.cfg.FollowOnly) > 0 {
 		g.Go(func() error { return ix.followOnly.awaitDecisions(ctx) })
 	}
 	g.Go(func() error { return ix.disk.Run(ctx) })
-	g.Go(func() error { return ix.reconciler.Run(ctx) })
 	if ix.cfg.AssignedOnly {
+		g.Go(func() error { return ix.reconciler.Run(ctx) })
 		g.Go(func() error { return ix.followPoolPolicy(ctx) })
-	}
-	if ix.member != nil {
 		g.Go(func() error {
-			return runPeriodically(ctx, restore.CatchUpInterval, func() { ix.restored.CatchUpWithOwners(ctx, ix.member) })
+			return runPeriodically(ctx, restore.CatchUpInterval, func() { ix.restored.CatchUp(ctx) })
 		})
-	} else if ix.cfg.AssignedOnly {
-		g.Go(func() error {
-			return runPeriodically(ctx, backfill.AlignInterval, func() { ix.copier.AlignHeights(ctx) })
-		})
-		g.Go(func() error {
-			return runPeriodically(ctx, restore.CatchUpInterval, func() { ix.restored.CatchUp(ctx, ix.copier) })
-		})
-	}
-	if ix.recent != nil {
-		g.Go(func() error { return ix.recent.Run(ctx) })
-		g.Go(ix.afterPolicy(ctx, ix.repairer.Run))
-	}
-	if ix.recent != nil || ix.member != nil {
-		g.Go(func() error { return ix.newRestorer().Run(ctx) })
 	}
 	if ix.mirror != nil && ix.cfg.MirrorPruneInterval > 0 {
 		g.Go(ix.afterPolicy(ctx, ix.newMirrorPruner().Run))

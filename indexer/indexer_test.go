@@ -32,6 +32,8 @@ import (
 	"github.com/signpost-index/signpost/api/find"
 	"github.com/signpost-index/signpost/ingest/ipnisync/ipnihttp"
 	"github.com/signpost-index/signpost/internal/base/text"
+	"github.com/signpost-index/signpost/internal/content/facts"
+	"github.com/signpost-index/signpost/internal/testutil/storefill"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -251,7 +253,7 @@ func (n *node) waitIndexed(head string) {
 			if err != nil {
 				n.t.Fatal(err)
 			}
-			if n.ix.store.DurableProgress(st.Publisher).Pending == 0 {
+			if n.ix.store.DurableProgressSummary(st.Publisher).Pending == 0 {
 				return
 			}
 		}
@@ -489,7 +491,7 @@ func TestHandoffContinuesWhereFrozenNodeStopped(t *testing.T) {
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Errorf("assigned (-want +got):\n%s", diff)
 	}
-	if mark := target.ix.store.Progress(info.ID).Mark.Ad.String(); mark != vectorHead {
+	if mark := target.ix.store.ProgressSummary(info.ID).Mark.Ad.String(); mark != vectorHead {
 		t.Errorf("the target goes on after %s, want %s", mark, vectorHead)
 	}
 	if v, err := target.ix.store.Find(vectorMultihash(t, "hamt1000-7")); err != nil || len(v) != 0 {
@@ -537,21 +539,11 @@ func TestLookupsReturnOnlyDialableAddresses(t *testing.T) {
 	id, extended, bare := peer.ID("provider-0001"), peer.ID("provider-0002"), peer.ID("provider-0003")
 	for _, allow := range []bool{false, true} {
 		n := startNode(t, func(c *Config) { c.AllowPrivate = allow })
-		w, err := n.ix.store.Begin(store.Ad{
-			AdRef: store.AdRef{Ad: cid.NewCidV1(cid.Raw, mustSum([]byte("ad"))), Pos: 1 << 32}, Publisher: id, Provider: id, ContextID: []byte("c"), Metadata: []byte("m"),
-		})
-		if err != nil {
-			t.Fatal(err)
-		}
 		all := slices.Concat(never, public, private)
-		if err := w.Put([]multihash.Multihash{testMH(1)}); err != nil {
-			t.Fatal(err)
-		}
-		_, err = w.Commit(store.Effect{Kind: store.EffectContent, Verdict: store.Applied, Provider: &store.ProviderUpdate{Addrs: all,
-			Extended: &store.ExtendedSet{Providers: []store.ExtendedProvider{{ID: extended, Addrs: all}, {ID: bare, Addrs: never}}}}})
-		if err != nil {
-			t.Fatal(err)
-		}
+		ad := storefill.NewChain(id, id).Next(facts.Addition, "c", "m")
+		ad.Addrs = all
+		ad.Extension = &facts.Extension{Providers: []facts.ExtendedProvider{{ID: extended, Addrs: all}, {ID: bare, Addrs: never}}}
+		succeed(t, storefill.Apply(n.ix.store.Reader, id, ad, testMH(1)))
 		want := public
 		if allow {
 			want = slices.Concat(public, private)

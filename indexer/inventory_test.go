@@ -12,9 +12,7 @@ import (
 
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/api/find"
-	"github.com/signpost-index/signpost/indexer/internal/handover"
 	"github.com/signpost-index/signpost/internal/features/snapshot"
-	"github.com/signpost-index/signpost/store"
 )
 
 // roles returns the node's role for each publisher, such as owner, as the node reports it to an assigner.
@@ -66,8 +64,8 @@ func TestBlockedPublishersAreAdoptedOnceAllowed(t *testing.T) {
 		t.Fatal(err)
 	}
 	n.eventually("the publisher is adopted", func() bool { return len(n.roles().Publishers) == 1 })
-	if role := n.roles().Publishers[0]; role.OffChain || role.Mark != a.head.String() {
-		t.Errorf("role %+v, want the complete chain and nothing off-chain", role)
+	if role := n.roles().Publishers[0]; role.Mark != a.head.String() {
+		t.Errorf("role %+v, want the complete chain", role)
 	}
 }
 
@@ -128,23 +126,6 @@ func TestReleaseDeletesAPendingAnnounce(t *testing.T) {
 	}
 }
 
-// TestImportedHeightsFollowAnotherOwner covers an imported replica, which does not know its height (the number of ads in its chain). It
-// must adopt the height of an owner that has fetched the entire chain, or the pool would never count it as complete.
-func TestImportedHeightsFollowAnotherOwner(t *testing.T) {
-	t.Parallel()
-	nodes, a := inOnePool(t, 2), newAuthor(t)
-	for _, context := range []string{"1", "2", "3"} {
-		a.publish(context, "metadata")
-	}
-	if err := nodes[0].ix.store.SetMark(a.info.ID, store.AdRef{Ad: a.head, Pos: handover.Position}); err != nil {
-		t.Fatal(err)
-	}
-	a.own(nodes...)
-	a.index(nodes[1])
-	meet(t, 2, nodes...)
-	nodes[0].eventually("the heights are equal", func() bool { return nodes[0].roles().Publishers[0].Height == 3 })
-}
-
 // takeSnapshot returns a function that starts a node from a snapshot of n as it is now.
 func (n *node) takeSnapshot() (restore func() *node) {
 	t := n.t
@@ -170,67 +151,30 @@ func (n *node) takeSnapshot() (restore func() *node) {
 	}
 }
 
-// TestRestoredIndexerCatchesUpFromReplica restores an indexer from a snapshot while its publishers are unreachable. One publisher has added
-// and removed content since the snapshot. The indexer must get those changes from the other replica.
-func TestRestoredIndexerCatchesUpFromReplica(t *testing.T) {
-	t.Parallel()
-	nodes := inOnePool(t, 2)
-	idle, active := newAuthor(t), newAuthor(t)
-	idle.publish("idle", "metadata")
-	active.publish("kept", "metadata")
-	active.publish("withdrawn", "metadata")
-	for _, a := range []*author{idle, active} {
-		a.own(nodes...)
-		a.index(nodes...)
-	}
-	restore := nodes[0].takeSnapshot()
-	active.publish("withdrawn", "")
-	active.publish("new", "metadata")
-	active.index(nodes...)
-	idle.away.Store(true)
-	active.away.Store(true)
-	nodes[0].stop()
-
-	restored := restore()
-	if _, undecided := restored.lookUpContext("new"); !undecided {
-		t.Fatal("a lookup is decided before the indexer knows of another replica")
-	}
-	meet(t, 2, restored, nodes[1])
-	restored.eventually("it has caught up", func() bool {
-		found, _ := restored.lookUpContext("new")
-		return found && restored.catchingUp() == ""
-	})
-	restored.whole(idle.info.ID, active.info.ID)
-	restored.wantFound(map[string]string{"idle": "metadata", "kept": "metadata", "new": "metadata"}, "idle", "kept", "withdrawn", "new")
-}
-
 // TestRestoredIndexerDistrustsOutdatedReplicas restores an indexer from a snapshot that lacks the last advertisement. Every other
-// replica lacks that advertisement too, so the indexer must keep waiting for the publisher.
+// replica lacks its content too, so the indexer must keep waiting for the publisher.
 func TestRestoredIndexerDistrustsOutdatedReplicas(t *testing.T) {
 	t.Parallel()
-	nodes, a := inOnePool(t, 5), newAuthor(t)
-	lost, alsoLost, behind, frozen, late := nodes[0], nodes[1], nodes[2], nodes[3], nodes[4]
+	nodes, a := inOnePool(t, 4), newAuthor(t)
+	lost, alsoLost, frozen, late := nodes[0], nodes[1], nodes[2], nodes[3]
 	a.publish("first", "metadata")
-	a.own(lost, alsoLost, behind, frozen)
-	a.index(behind)
-	a.publish("second", "metadata")
+	a.own(lost, alsoLost, frozen)
 	a.index(lost, alsoLost, frozen)
 	if err := frozen.roleClient().Freeze(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	restores := []func() *node{lost.takeSnapshot(), alsoLost.takeSnapshot()}
 	a.publish("forgotten", "metadata")
-	a.index(lost, alsoLost)
+	a.index(lost, alsoLost, frozen)
 	a.away.Store(true)
 	lost.stop()
 	alsoLost.stop()
 
 	restored := restores[0]()
-	meet(t, 2, restored, restores[1](), behind, frozen, late)
-	a.own(late) // the node named late copies a replica that is no newer than the snapshot
-	late.whole(a.info.ID)
-	restored.eventually("the publisher has failed", func() bool { return restored.ix.copier.PublisherUnavailable(a.info.ID) })
-	restored.ix.restored.CatchUp(t.Context(), restored.ix.copier)
+	meet(t, 2, restored, restores[1](), frozen, late)
+	a.own(late) // it can get only what the other members have now
+	restored.eventually("it follows the other owners", func() bool { return len(restored.ix.member.FollowedOwners(a.info.ID)) == 3 })
+	restored.ix.restored.CatchUp(t.Context())
 	if restored.ix.restored.Replicated(a.info.ID) || !restored.ix.restored.Waiting(a.info.ID) {
 		t.Error("the indexer no longer waits for the publisher, although no replica has its last advertisement")
 	}

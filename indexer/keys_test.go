@@ -21,6 +21,7 @@ import (
 	"github.com/signpost-index/signpost/internal/content/keyset"
 	"github.com/signpost-index/signpost/internal/features/filter"
 	"github.com/signpost-index/signpost/internal/testutil/slowtest"
+	"github.com/signpost-index/signpost/internal/testutil/storefill"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -58,7 +59,7 @@ type followed struct {
 	rng   *rand.Rand
 	data  string
 	store *store.Store
-	last  store.AdRef
+	head  cid.Cid
 	all   []multihash.Multihash // the multihashes that were reported as indexed
 	more  atomic.Uint64         // how many extra entries the store claims to have; see roomy
 	cut   atomic.Int64          // the frontend's requests fail until this time, in Unix nanoseconds
@@ -139,15 +140,10 @@ func (f *followed) index() {
 		f.must(err)
 		mhs[n] = mh
 	}
-	ad := store.Ad{Publisher: "publisher", Provider: "provider", ContextID: fmt.Append(nil, f.rng.IntN(5)), Metadata: []byte("m")}
-	ad.AdRef = store.AdRef{Ad: cid.NewCidV1(cid.Raw, mhs[0]), Prev: f.last.Ad, Pos: f.last.Pos + 1}
-	w, err := f.store.Begin(ad)
-	f.must(err)
-	f.must(w.Put(mhs))
-	seq, err := w.Commit(store.Effect{Kind: store.EffectContent, Verdict: store.Applied})
-	f.must(err)
-	f.must(f.store.WaitDurable(f.Context(), seq))
-	f.last, f.all = ad.AdRef, append(f.all, mhs...)
+	chain := storefill.Chain{Publisher: "publisher", Provider: "provider", Head: f.head}
+	f.head = chain.Add(f, f.store.Reader, fmt.Sprint(f.rng.IntN(5)), "m", mhs...)
+	f.must(f.store.Sync())
+	f.all = append(f.all, mhs...)
 }
 
 func (f *followed) happen() {

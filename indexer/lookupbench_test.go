@@ -11,14 +11,12 @@ import (
 	"strconv"
 	"strings"
 	"testing"
-	"time"
 
-	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
 	"github.com/multiformats/go-multihash"
 
 	"github.com/signpost-index/signpost/api/find"
-	"github.com/signpost-index/signpost/store"
+	"github.com/signpost-index/signpost/internal/testutil/storefill"
 )
 
 // BenchmarkLookup measures sequential lookups on an indexer with 50,000 multihashes: through the handler alone, and over a
@@ -126,27 +124,15 @@ func lookupNode(b *testing.B) (*Indexer, []string) {
 		b.Fatal(err)
 	}
 	var paths []string
-	prev := cid.Undef
+	chain := storefill.NewChain(publisher, publisher)
+	chain.Addrs = []string{"/ip4/127.0.0.1/tcp/4001", "/dns4/provider.example/tcp/443/https"}
 	for ad := range 50 {
-		link := cid.NewCidV1(cid.DagJSON, digest(fmt.Sprint("ad ", ad)))
-		w, err := ix.store.Begin(store.Ad{AdRef: store.AdRef{Ad: link, Prev: prev, Pos: store.Position(ad + 1)}, Publisher: publisher, Provider: publisher,
-			ContextID: fmt.Appendf(nil, "context %d", ad), Metadata: []byte{0x80, 0x12}})
-		if err != nil {
-			b.Fatal(err)
-		}
 		mhs := make([]multihash.Multihash, 1000)
 		for i := range mhs {
 			mhs[i] = digest(fmt.Sprint(ad, " ", i))
 			paths = append(paths, "/multihash/"+mhs[i].B58String())
 		}
-		if err := w.Put(mhs); err != nil {
-			b.Fatal(err)
-		}
-		update := &store.ProviderUpdate{Addrs: []string{"/ip4/127.0.0.1/tcp/4001", "/dns4/provider.example/tcp/443/https"}, Time: time.Now()}
-		if _, err := w.Commit(store.Effect{Kind: store.EffectContent, Verdict: store.Applied, Provider: update}); err != nil {
-			b.Fatal(err)
-		}
-		prev = link
+		chain.Add(b, ix.store.Reader, fmt.Sprint("context ", ad), string(bitswapMetadata), mhs...)
 	}
 	return ix, paths
 }

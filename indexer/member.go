@@ -6,7 +6,7 @@ import (
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
-	"github.com/signpost-index/signpost/indexer/internal/backfill"
+	"github.com/signpost-index/signpost/indexer/internal/damage"
 	"github.com/signpost-index/signpost/indexer/internal/replication"
 	"github.com/signpost-index/signpost/ingest"
 	"github.com/signpost-index/signpost/internal/cluster/httpclients"
@@ -14,17 +14,12 @@ import (
 	"github.com/signpost-index/signpost/store"
 )
 
-// hasSegments reports whether the indexer is a member of a pool that replicates segments.
-func (ix *Indexer) hasSegments() bool {
-	return ix.store.Reader != nil && ix.cfg.AssignedOnly && len(ix.cfg.IndexSecret) > 0
-}
-
 // secretID returns the value of admin.NodeStatus.SecretID.
 func (ix *Indexer) secretID() string {
 	switch {
-	case ix.hasSegments():
+	case ix.member != nil:
 		return store.SecretID(ix.cfg.IndexSecret)
-	case ix.store.Reader != nil && ix.cfg.AssignedOnly:
+	case ix.cfg.AssignedOnly:
 		return roleops.NoSecret
 	}
 	return ""
@@ -36,9 +31,9 @@ const (
 	minCopyMemory    = 64 << 20
 )
 
-// newMember returns nil unless hasSegments is true.
+// newMember returns nil unless the indexer is a member of a pool, and has an index secret.
 func (ix *Indexer) newMember() *replication.Member {
-	if !ix.hasSegments() {
+	if !ix.cfg.AssignedOnly || len(ix.cfg.IndexSecret) == 0 {
 		return nil
 	}
 	client := httpclients.Member(ix.cfg.host)
@@ -60,23 +55,34 @@ func (ix *Indexer) newMember() *replication.Member {
 		},
 		IsRestored: func(publisher peer.ID) bool { return ix.restored.Waiting(publisher) },
 		Release: func(ctx context.Context, publishers []peer.ID) (map[peer.ID]error, error) {
-			return ix.handover.ReleaseAll(ctx, publishers)
+			return ix.handover.ReleaseAll(ctx, publishers), nil
 		},
 		Space:        ix.space,
 		IsIncomplete: ix.damage.Incomplete,
 		CopyItems:    int(max(ix.cfg.StoreMemory/4, minCopyMemory) / copyBytesPerItem),
 		HTTP:         client,
-		Token:        backfill.Token(ix.cfg.IndexSecret),
+		Secret:       ix.cfg.IndexSecret,
 		Log:          ix.log,
 	})
 }
 
-// replicasOfSegments returns the value of metering.Member.Replicas.
-func (ix *Indexer) replicasOfSegments() int {
-	if ix.member == nil {
-		return 0
+// newRestorer must be called only if ix.member is not nil.
+func (ix *Indexer) newRestorer() *damage.Restorer {
+	return &damage.Restorer{
+		Record:       ix.damage,
+		Self:         ix.id,
+		HTTP:         httpclients.Member(ix.cfg.host),
+		Member:       ix.member,
+		Members:      ix.poolMap.Members,
+		PoolMap:      ix.poolMap.Read,
+		Coverage:     ix.admin.Keeper.Coverage,
+		LastCoverage: ix.admin.Keeper.LastCoverage,
+		WithoutSync: func(publisher peer.ID, fn func() error) error {
+			ix.ingester.Forget(publisher)
+			defer ix.liveness.Sync(peer.AddrInfo{ID: publisher})
+			return fn()
+		},
 	}
-	return max(ix.poolMap.Replicas(), 1)
 }
 
 // migratingMembers implements replication.Config.Migrating. It prefers the machine's own list, because a restored indexer has no pool map.
@@ -91,17 +97,6 @@ func (ix *Indexer) migratingMembers() (map[peer.ID]string, error) {
 		return callbacks.Members(), errors.New("machines of the backup have not joined yet; restore them, or remove them from the pool")
 	}
 	return callbacks.Members(), nil
-}
-
-// rankInPool returns the values of store.Config.PoolRank and PoolSize.
-func (ix *Indexer) rankInPool() (rank, size int) {
-	others, _ := ix.migratingMembers() // the random part of a ledger ID covers unknown members
-	for id := range others {
-		if id < ix.id {
-			rank++
-		}
-	}
-	return rank, len(others) + 1
 }
 
 // peers returns the value of ingest.Config.Peers.

@@ -130,7 +130,7 @@ func TestMoveOfAddressOrTransportTakesEffect(t *testing.T) {
 	n.stop()
 	a.publish("second", "m")
 	n = startNode(t, func(c *Config) { c.DataDir = dir })
-	n.eventually("the restarted indexer finds the new head", func() bool { return n.ix.store.Progress(a.info.ID).Mark.Ad == a.head })
+	n.eventually("the restarted indexer finds the new head", func() bool { return n.ix.store.ProgressSummary(a.info.ID).Mark.Ad == a.head })
 }
 
 // TestLibp2pAddressAnnouncedWhileTheOldHostRunsIsUsedLater announces a new address while the indexer is still connected to the same peer at
@@ -158,8 +158,7 @@ func TestHoldersAndFrozenIndexersFollowAMove(t *testing.T) {
 	out, err := holder.roleClient().Open(t.Context(), []peer.ID{a.info.ID})
 	wantAll(t, out, err)
 	a.index(holder, frozen)
-	_, err = holder.roleClient().Close(t.Context(), []peer.ID{a.info.ID})
-	if err := errors.Join(err, frozen.ix.store.Freeze(time.Now())); err != nil {
+	if err := errors.Join(holder.stopStoring(a.info.ID), frozen.ix.store.Freeze(time.Now())); err != nil {
 		t.Fatal(err)
 	}
 	a.away.Store(true)

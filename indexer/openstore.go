@@ -31,7 +31,6 @@ func (ix *Indexer) openStore() (*store.Store, error) {
 		Logger:       ix.log,
 		Registerer:   ix.registry,
 	}
-	cfg.PoolRank, cfg.PoolSize = ix.rankInPool()
 	if len(cfg.Secret) == 0 {
 		secret, err := secretfile.Read(filepath.Join(ix.cfg.DataDir, secretfile.IndexSecretName))
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {

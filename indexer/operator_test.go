@@ -175,7 +175,7 @@ func TestReindexSkipsClosedPublishers(t *testing.T) {
 	if err := client.Unfreeze(ctx); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := client.Close(ctx, []peer.ID{info.ID}); err != nil {
+	if err := n.stopStoring(info.ID); err != nil {
 		t.Fatal(err)
 	}
 	reindex("closed", admin.Reindexed{PassedOver: 1}, nil)

@@ -100,7 +100,6 @@ func (ix *Indexer) poolFollows() bool {
 func (ix *Indexer) policyChanged(change policy.Change) {
 	ix.store.ChangeLog.NoteAll()
 	ix.reconciler.AdoptSoon()
-	ix.copier.Wake() // the replicas of a denied publisher may have stopped at different advertisements
 	known := maps.Keys(ix.liveness.Snapshot())
 	for _, id := range change.Blocked(known) {
 		ix.liveness.Forget(id)

@@ -1,7 +1,6 @@
 package indexer
 
 import (
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"math/rand/v2"
@@ -13,11 +12,13 @@ import (
 	"github.com/multiformats/go-multihash"
 
 	"github.com/signpost-index/signpost/api/find"
+	"github.com/signpost-index/signpost/internal/content/facts"
 	"github.com/signpost-index/signpost/internal/content/selection"
 	"github.com/signpost-index/signpost/internal/features/relay"
 	"github.com/signpost-index/signpost/internal/network/httpath"
 	"github.com/signpost-index/signpost/internal/testutil/seedtest"
 	"github.com/signpost-index/signpost/internal/testutil/slowtest"
+	"github.com/signpost-index/signpost/internal/testutil/storefill"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -50,7 +51,7 @@ type storedChain struct {
 	ix                  *Indexer
 	publisher, provider peer.ID
 	addrs               []string
-	last                store.AdRef
+	head                cid.Cid
 }
 
 func newStoredChain(t testing.TB, ix *Indexer, name string) *storedChain {
@@ -58,20 +59,19 @@ func newStoredChain(t testing.TB, ix *Indexer, name string) *storedChain {
 	return &storedChain{t: t, ix: ix, publisher: id, provider: id, addrs: []string{"/dns4/" + name + ".example.org/tcp/443/https"}}
 }
 
-// write applies the next ad. Positions are numbered consecutively from 1, so an ad's position equals its height in the chain.
-func (c *storedChain) write(kind store.EffectKind, context string, md []byte, extended *store.ExtendedSet, mhs ...multihash.Multihash) {
+// write applies the next ad.
+func (c *storedChain) write(kind facts.Kind, context string, md []byte, extended *store.ExtendedSet, mhs ...multihash.Multihash) {
 	c.t.Helper()
-	pos := c.last.Pos + 1
-	link := cid.NewCidV1(cid.DagJSON, digest(string(binary.AppendUvarint([]byte(c.publisher), uint64(pos)))))
-	c.last = store.AdRef{Ad: link, Prev: c.last.Ad, Pos: pos}
-	w, err := c.ix.store.Begin(store.Ad{AdRef: c.last, Publisher: c.publisher, Provider: c.provider, ContextID: []byte(context), Metadata: md})
-	if err == nil {
-		err = w.Put(mhs)
+	chain := storefill.Chain{Publisher: c.publisher, Provider: c.provider, Addrs: c.addrs, Head: c.head}
+	ad := chain.Next(kind, context, string(md))
+	if extended != nil {
+		ad.Extension = &facts.Extension{Override: extended.Override}
+		for _, p := range extended.Providers {
+			ad.Extension.Providers = append(ad.Extension.Providers, facts.ExtendedProvider(p))
+		}
 	}
-	if err == nil {
-		_, err = w.Commit(store.Effect{Kind: kind, Verdict: store.Applied, Provider: &store.ProviderUpdate{Addrs: c.addrs, Extended: extended}})
-	}
-	if err != nil {
+	c.head = ad.CID
+	if err := storefill.Apply(c.ix.store.Reader, c.publisher, ad, mhs...); err != nil {
 		c.t.Fatal(err)
 	}
 }
@@ -175,19 +175,24 @@ func TestPopularSelectionMatchesModel(t *testing.T) {
 		if i%3 == 1 {
 			model.extended[c.provider] = randomSet()
 		}
-		c.write(store.EffectNone, "", nil, model.extended[c.provider])
+		c.write(facts.Neutral, "", nil, model.extended[c.provider])
 		ix.liveness.Reached(c.publisher, nil)
 		model.addrs[c.provider] = c.addrs
 		chains = append(chains, c)
 		peers = append(peers, c.provider)
+	}
+	heightOf := func(r *modelRecord) uint64 { // from a multihash that only this record has
+		values, err := ix.store.Find(digest(r.context))
+		succeed(t, err)
+		return uint64(values[0].Pos)
 	}
 	add := func(c *storedChain) {
 		r := &modelRecord{chain: c, context: fmt.Sprint(rng.Uint64()), metadata: randomMetadata()}
 		if rng.IntN(40) == 0 {
 			r.extended = randomSet()
 		}
-		c.write(store.EffectContent, r.context, r.metadata, r.extended, mh)
-		r.height = uint64(c.last.Pos)
+		c.write(facts.Addition, r.context, r.metadata, r.extended, mh, digest(r.context))
+		r.height = heightOf(r)
 		model.records = append(model.records, r)
 	}
 	for range store.MaxFew + 50 {
@@ -198,12 +203,12 @@ func TestPopularSelectionMatchesModel(t *testing.T) {
 		c, n := chains[rng.IntN(len(chains))], rng.IntN(len(model.records))
 		switch r := model.records[n]; rng.IntN(8) {
 		case 0:
-			r.chain.write(store.EffectRemove, r.context, nil, nil)
+			r.chain.write(facts.Removal, r.context, nil, nil)
 			model.records = slices.Delete(model.records, n, n+1)
 		case 1:
 			r.metadata = randomMetadata()
-			r.chain.write(store.EffectMetadata, r.context, r.metadata, nil)
-			r.height = uint64(r.chain.last.Pos)
+			r.chain.write(facts.Update, r.context, r.metadata, nil)
+			r.height = heightOf(r)
 		case 2:
 			model.hidden[c.provider] = rng.IntN(3) == 0
 			err := ix.policy.SetAllowed(c.provider, !model.hidden[c.provider])
@@ -215,7 +220,7 @@ func TestPopularSelectionMatchesModel(t *testing.T) {
 			ix.liveness.Reached(c.publisher, map[bool]error{true: errors.New("no response")}[model.failing[c.provider]])
 		case 4:
 			c.addrs = []string{[]string{"/ip4/10.0.0.1/tcp/1", "/ip4/1.1.1.1/udp/1/quic-v1", "/dns4/example.org/tcp/443/https"}[rng.IntN(3)]}
-			c.write(store.EffectNone, "", nil, nil)
+			c.write(facts.Neutral, "", nil, nil)
 			model.addrs[c.provider] = c.addrs
 		default:
 			add(c)
@@ -255,11 +260,11 @@ func TestPopularKeepsEveryProviderBeyondLimit(t *testing.T) {
 	ix, mh := openIdle(t), digest("popular")
 	large, small := newStoredChain(t, ix, "large"), newStoredChain(t, ix, "small")
 	extended, relayed := peer.ID(digest("extended")), peer.ID(digest("relayed"))
-	large.write(store.EffectContent, "oldest", bitswapMetadata, &store.ExtendedSet{Providers: []store.ExtendedProvider{{ID: extended}}}, mh)
+	large.write(facts.Addition, "oldest", bitswapMetadata, &store.ExtendedSet{Providers: []store.ExtendedProvider{{ID: extended}}}, mh)
 	for i := range selection.MaxLimit {
-		large.write(store.EffectContent, fmt.Sprint(i), bitswapMetadata, nil, mh)
+		large.write(facts.Addition, fmt.Sprint(i), bitswapMetadata, nil, mh)
 	}
-	small.write(store.EffectContent, "newest", bitswapMetadata, nil, mh)
+	small.write(facts.Addition, "newest", bitswapMetadata, nil, mh)
 	if err := ix.newRelayStore().Put(t.Context(), relay.Value{Provider: relayed, Metadata: bitswapMetadata}, []multihash.Multihash{mh}); err != nil {
 		t.Fatal(err)
 	}
@@ -295,10 +300,10 @@ func BenchmarkPopular(b *testing.B) {
 		if i%100 == 0 { // spread these records out, so that each is in a different block of the row database
 			mhs = append(mhs, digest("1000-scattered-records"))
 		}
-		large.write(store.EffectContent, string(digest(fmt.Sprint(i))), graphsyncMetadata(i), nil, mhs...)
+		large.write(facts.Addition, string(digest(fmt.Sprint(i))), graphsyncMetadata(i), nil, mhs...)
 	}
 	for i := range 2000 {
-		newStoredChain(b, ix, fmt.Sprint("provider", i)).write(store.EffectContent, "a", graphsyncMetadata(i), nil, digest("2000-providers"))
+		newStoredChain(b, ix, fmt.Sprint("provider", i)).write(facts.Addition, "a", graphsyncMetadata(i), nil, digest("2000-providers"))
 	}
 	routing := selection.Query{Limit: 600, MaxProviders: 200, Distinct: true, Seed: 1}
 	for _, state := range []string{"ingested", "compacted"} {
@@ -322,7 +327,7 @@ func BenchmarkPopular(b *testing.B) {
 			run("repeated", routing, func() {})
 			run("in-full", selection.Query{Seed: 1}, func() {})
 			c := newStoredChain(b, ix, state+key)
-			run("after-ad", routing, func() { c.write(store.EffectContent, fmt.Sprint(c.last.Pos), bitswapMetadata, nil, mh) })
+			run("after-ad", routing, func() { c.write(facts.Addition, c.head.String(), bitswapMetadata, nil, mh) })
 		}
 		if err := ix.store.Compact(b.Context()); err != nil {
 			b.Fatal(err)

@@ -1,10 +1,8 @@
 package indexer
 
 import (
-	"crypto/rand"
 	"encoding/json"
 	"fmt"
-	"maps"
 	"net/http"
 	"slices"
 	"testing"
@@ -15,7 +13,6 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 	"github.com/multiformats/go-multihash"
 
-	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/api/find"
 	"github.com/signpost-index/signpost/ingest/ipnisync/ipnihttp"
 	"github.com/signpost-index/signpost/ingest/schema"
@@ -84,55 +81,55 @@ func (n *node) results(mh multihash.Multihash) (results []find.ProviderResult) {
 	return results
 }
 
-// TestPositionsPreferNewerNode merges the results of a lagging node with those of an up-to-date node. The lagging node's version of
-// a record must be dropped, regardless of how the other node got its version. Results from another publisher must be kept.
+// TestPositionsPreferNewerNode merges the outdated results of one member of a pool with the current ones of another. The outdated version
+// of a record must be dropped. The results of an indexer that reads the chain independently must be kept, because they are not comparable.
 func TestPositionsPreferNewerNode(t *testing.T) {
-	var b [8]byte
-	rand.Read(b[:])
-	mh := mustSum(b[:])
+	t.Parallel()
+	mh := digest("revised")
 	g, main, extended := newRevised(t, mh)
-	source, whole, late := startNode(t, pooled), startNode(t, nil), startNode(t, nil)
-	ids := []peer.ID{g.info.ID}
-	out, err := source.roleClient().Open(t.Context(), ids)
-	wantDone(t, out, err)
-	g.grow(2, source)
-	g.grow(3, late)
-	g.grow(5, whole, source)
-
-	text := func(results []find.ProviderResult) map[string]uint64 {
-		at := make(map[string]uint64)
+	members, independent := inOnePool(t, 2), startNode(t, nil)
+	for _, n := range members {
+		out, err := n.roleClient().Open(t.Context(), []peer.ID{g.info.ID})
+		wantDone(t, out, err)
+	}
+	texts := func(results []find.ProviderResult) (all []string) {
 		for _, r := range results {
-			name := map[peer.ID]string{main: "main", extended: "extended"}[r.Provider.ID]
-			at[fmt.Sprintf("%s: %s", name, r.Metadata)] = r.Position.Height
+			all = append(all, fmt.Sprintf("%s: %s", map[peer.ID]string{main: "main", extended: "extended"}[r.Provider.ID], r.Metadata))
 		}
-		return at
+		slices.Sort(all)
+		return all
 	}
-	behind, ahead := late.results(mh), whole.results(mh)
-	want := map[string]uint64{"main: main 3": 4, "extended: extended 3": 4}
-	if diff := cmp.Diff(want, text(behind)); diff != "" {
-		t.Fatalf("the node that lags (-want +got)\n%s", diff)
-	}
-	want = map[string]uint64{"main: main 5": 6, "extended: extended 5": 6}
-	for name, results := range map[string][]find.ProviderResult{"whole": ahead, "grown with it": source.results(mh)} {
-		if diff := cmp.Diff(want, text(results)); diff != "" {
-			t.Fatalf("the node that is %s (-want +got)\n%s", name, diff)
+	// resultsAt returns the results of each member once it has applied the n-th ad, and checks that they have the same positions.
+	resultsAt := func(n int) (results [2][]find.ProviderResult, want []string) {
+		g.grow(n, members...)
+		want = []string{fmt.Sprint("extended: extended ", n), fmt.Sprint("main: main ", n)}
+		for i, member := range members {
+			member.eventually("lookups return the new metadata", func() bool {
+				results[i] = member.results(mh)
+				return slices.Equal(texts(results[i]), want)
+			})
 		}
+		for i, r := range results[0] {
+			if other := results[1][i].Position; r.Position.Height == 0 || r.Position != other {
+				t.Errorf("the members report the positions %v and %v for %q, want the same known one", r.Position, other, r.Metadata)
+			}
+		}
+		return results, want
 	}
-	for _, all := range [][]find.ProviderResult{slices.Concat(behind, ahead), slices.Concat(ahead, behind)} {
-		if diff := cmp.Diff(want, text(find.Merge(all))); diff != "" {
+	behind, _ := resultsAt(3)
+	g.grow(3, independent)
+	ahead, want := resultsAt(5)
+	for _, all := range [][]find.ProviderResult{slices.Concat(behind[0], ahead[1]), slices.Concat(ahead[0], behind[1])} {
+		if diff := cmp.Diff(want, texts(find.Merge(all))); diff != "" {
 			t.Errorf("together (-want +got)\n%s", diff)
 		}
 	}
-	other := slices.Clone(behind)
-	for i := range other {
-		other[i].Position.Chain[0]++
-	}
-	if got := text(find.Merge(slices.Concat(other, ahead))); len(got) != 4 {
-		t.Errorf("beside another chain: %v, want all", slices.Collect(maps.Keys(got)))
+	if got := texts(find.Merge(slices.Concat(independent.results(mh), ahead[0]))); len(got) != 4 {
+		t.Errorf("beside an independent indexer: got %v, want all results", got)
 	}
 
 	// A client that does not ask for positions (the version of each result) must not get them.
-	_, _, body := whole.call(http.MethodGet, whole.find+"/multihash/"+mh.B58String(), "")
+	_, _, body := independent.call(http.MethodGet, independent.find+"/multihash/"+mh.B58String(), "")
 	var response find.Response
 	if err := json.Unmarshal([]byte(body), &response); err != nil || len(response.MultihashResults) != 1 {
 		t.Fatalf("%s: %v", body, err)
@@ -140,36 +137,6 @@ func TestPositionsPreferNewerNode(t *testing.T) {
 	for _, r := range response.MultihashResults[0].ProviderResults {
 		if r.Position != (find.Position{}) {
 			t.Errorf("a position for everybody: %s", body)
-		}
-	}
-}
-
-// TestPositionsContinueAfterHandoff checks that a node that takes over a publisher gives its lookup results the same positions (versions)
-// as a node that has the entire chain.
-func TestPositionsContinueAfterHandoff(t *testing.T) {
-	g := newGrowing(t)
-	ids := []peer.ID{g.info.ID}
-	mid, last := len(g.ads)/2, len(g.ads)-1
-	source, target := startNode(t, pooled), startNode(t, pooled)
-	out, err := source.roleClient().Open(t.Context(), ids)
-	wantDone(t, out, err)
-	g.grow(mid, source)
-	offers, err := source.roleClient().Close(t.Context(), ids)
-	if err != nil || offers[0].ChainHeight != uint64(mid+1) {
-		t.Fatalf("%+v, %v", offers, err)
-	}
-	out, err = target.roleClient().TakeOver(t.Context(), admin.TakeOver{From: source.ix.ID(), Offers: offers})
-	wantDone(t, out, err)
-	g.grow(last, source, target)
-	for n, ad := range g.ads[mid:] {
-		for _, node := range []*node{source, target} {
-			st, _, err := node.ix.store.AdState(ad)
-			if err != nil {
-				t.Fatal(err)
-			}
-			if got := node.ix.store.PlaceOf(g.info.ID, st.Pos); got.Height != uint64(mid+n+1) || string(got.Chain[:]) != string(offers[0].Chain) {
-				t.Errorf("ad %d: %v at %s", mid+n, got, node.find)
-			}
 		}
 	}
 }

@@ -198,7 +198,7 @@ func TestMarkedAdsCountAsDone(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer client.CloseIdleConnections()
-	mark := func() string { return n.ix.store.Progress(info.ID).Mark.Ad.String() }
+	mark := func() string { return n.ix.store.ProgressSummary(info.ID).Mark.Ad.String() }
 	if err := client.MarkAdProcessed(t.Context(), n.ix.ID(), cid.MustParse(vectorHead)); !errors.Is(err, admin.ErrNotFound) {
 		t.Errorf("provider not known: %v", err)
 	}

@@ -12,19 +12,18 @@ import (
 // replica as partial. If it counted as a second replica, content that only the previous owner has would appear to be replicated.
 func TestReplicaCountExcludesNewOwnerForOlderContent(t *testing.T) {
 	t.Parallel()
-	nodes, a := inOnePool(t, 2), newAuthor(t)
-	from, to := nodes[0], nodes[1]
+	from, to, a := startNode(t, pooled), startNode(t, pooled), newAuthor(t)
 	a.own(from)
 	a.publish("old", "metadata")
 	a.index(from)
 	m := admin.PoolMap{Version: 100, Replicas: 2}
-	for _, n := range nodes {
+	for _, n := range []*node{from, to} {
 		m.Members = append(m.Members, admin.MappedMember{ID: n.ix.id, Admin: n.admin, Find: n.find})
 	}
 	if err := to.roleClient().SetPoolMap(t.Context(), m); err != nil {
 		t.Fatal(err)
 	}
-	from.handOff(to, a.info.ID)
+	succeed(t, from.handOff(to, a.info.ID))
 	a.publish("new", "metadata")
 	a.index(to)
 

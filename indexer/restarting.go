@@ -10,12 +10,12 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/api/admin"
-	"github.com/signpost-index/signpost/indexer/internal/apiform"
 	"github.com/signpost-index/signpost/indexer/internal/diskwatch"
 	"github.com/signpost-index/signpost/indexer/internal/restart"
 	"github.com/signpost-index/signpost/internal/base/wait"
 	"github.com/signpost-index/signpost/internal/cluster/httpclients"
 	"github.com/signpost-index/signpost/internal/replicas/holdings"
+	"github.com/signpost-index/signpost/store"
 )
 
 // An indexer in a pool can restart without failed lookups, provided that other indexers have all its content.
@@ -45,7 +45,7 @@ func (ix *Indexer) restartPool() restart.Pool {
 		Members:  ix.otherMembers,
 		Coverage: ix.admin.Coverage,
 		Held:     func() bool { return ix.disk.Frozen().By == admin.FrozenByMaintenance },
-		Copying:  func() bool { return ix.copier.IsCopying() || ix.member != nil && len(ix.member.Copies()) > 0 },
+		Copying:  func() bool { return ix.member != nil && len(ix.member.Copies()) > 0 },
 		Allowed:  ix.policy.Replicates,
 		HTTP:     httpclients.Member(ix.cfg.host),
 		Log:      ix.log,
@@ -54,7 +54,7 @@ func (ix *Indexer) restartPool() restart.Pool {
 
 // catchUp makes the indexer ready once it has caught up with the other replicas.
 func (ix *Indexer) catchUp(ctx context.Context) {
-	if ix.cfg.AssignedOnly {
+	if ix.member != nil {
 		ix.restartPool().CatchUp(ctx)
 	}
 	if ctx.Err() != nil {
@@ -109,7 +109,7 @@ func (ix *Indexer) awayFor() time.Duration {
 func (ix *Indexer) startHold(ctx context.Context) {
 	err, told := ix.disk.HoldFor(ix.cfg.AwayFor, diskwatch.RestartReason), time.Now().Add(holdings.HoldNoticeDelay)
 	const lacking = "lookups that find nothing return 503 until this indexer is back"
-	if only := ix.unreplicatedPublishers(ctx, ix.poolMap.Read()); len(only) > 0 { // only a warning, because the map may be stale
+	if only := ix.unreplicatedPublishers(ix.poolMap.Read()); len(only) > 0 { // only a warning, because the map may be stale
 		ix.log.Warn(lacking+", unless other indexers have all of its content",
 			"publishers", len(only), "such as", only[:min(len(only), 3)])
 	}
@@ -121,35 +121,15 @@ func (ix *Indexer) startHold(ctx context.Context) {
 }
 
 // unreplicatedPublishers lists the publishers with content that, according to the pool map, no other indexer has.
-func (ix *Indexer) unreplicatedPublishers(ctx context.Context, m admin.PoolMap) (publishers []peer.ID) {
+func (ix *Indexer) unreplicatedPublishers(m admin.PoolMap) (publishers []peer.ID) {
 	if m.Summary != nil {
 		return nil // this short form of the pool map does not list publishers
 	}
 	if ix.member != nil {
 		return ix.member.Unreplicated(m)
 	}
-	others := make(map[peer.ID][]holdings.Part)
-	for _, m := range m.Members {
-		for _, p := range m.Publishers {
-			if m.ID != ix.id {
-				others[p.Publisher] = append(others[p.Publisher], holdings.Part{
-					Ranges: p.Ranges, Spans: p.Spans, Borrowed: p.Borrowed, LacksContent: len(p.LeansOn) > 0, Layout: p.Layout,
-				})
-			}
-		}
-	}
-	for _, a := range ix.store.Assignments() {
-		lacks := func(r admin.Range) bool { return holdings.Copies(others[a.Publisher], r, 0, 1) == 0 }
-		if ctx.Err() != nil || !lacks(admin.Range{}) {
-			continue
-		}
-		st, _, err := ix.store.RoleState(a.Publisher)
-		own := holdings.Part{Layout: apiform.Layout(st)}
-		if holdings.Copies(append(others[a.Publisher], own.OrderOnly()), admin.Range{}, 0, 1) > 0 {
-			continue
-		}
-		hasContent := st.Ad.Defined() || max(st.Height, st.Top) > 0 || len(st.Spans) > 0
-		if err == nil && hasContent && slices.ContainsFunc(apiform.Ranges(slices.Concat(st.Ranges, st.Spans)), lacks) {
+	for _, a := range ix.store.Assignments() { // no other indexer can stand in for one without the index secret
+		if !ix.handover.IsNewChain(a.Publisher) {
 			publishers = append(publishers, a.Publisher)
 		}
 	}
@@ -181,11 +161,8 @@ func (ix *Indexer) ready() (ready bool, text string) {
 	if time.Since(ix.disk.HeldUntil()) > catchUpWithin {
 		return true, ""
 	}
-	c, err := ix.admin.Coverage(context.Background())
-	// More is set while the indexer still has to index the ads that it skipped. Check Passed as well, because the cached
-	// report may date from the freeze. A frozen indexer reports the ads that it has skipped in Passed instead of More.
-	behind := func(p admin.CoveredPublisher) bool { return p.Role == admin.RoleOwner && (p.More || p.Passed != "") }
-	if err == nil && slices.ContainsFunc(c.Publishers, behind) {
+	hasBacklog := func(a store.Assignment) bool { return ix.store.ProgressSummary(a.Publisher).Pending > 0 }
+	if slices.ContainsFunc(ix.store.Assignments(), hasBacklog) {
 		return false, "it is catching up with content that was published during its restart"
 	}
 	return true, ""

@@ -11,13 +11,12 @@ import (
 	"testing"
 	"time"
 
-	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
-	"github.com/multiformats/go-multihash"
 
 	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/internal/content/facts"
 	"github.com/signpost-index/signpost/internal/testutil/race"
-	"github.com/signpost-index/signpost/store"
+	"github.com/signpost-index/signpost/internal/testutil/storefill"
 )
 
 // TestRestartedIndexerIngestsNothingDuringHold checks that a restarted indexer ingests nothing until its maintenance hold
@@ -80,25 +79,13 @@ func TestHealthFailsUntilSkippedContentIsIndexed(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	commit := func(pos store.Position, effect store.Effect) {
-		t.Helper()
-		ref := store.AdRef{Ad: cid.NewCidV1(cid.DagJSON, digest(fmt.Sprint("ad ", pos))), Pos: pos}
-		w, err := n.ix.store.Begin(store.Ad{AdRef: ref, Publisher: publisher, Provider: publisher, ContextID: []byte("c"), Metadata: []byte("m")})
-		if err == nil {
-			_, err = w.Commit(effect)
-		}
-		if err == nil {
-			err = n.ix.store.Sync()
-		}
-		if err != nil {
-			t.Fatal(err)
-		}
-	}
-	commit(1, store.Effect{Kind: store.EffectContent, Verdict: store.Applied})
+	chain := storefill.NewChain(publisher, publisher)
+	chain.Add(t, n.ix.store.Reader, "first", "m", digest("first"))
 	if err := n.ix.admin.Hold(t.Context(), 10*time.Minute, "test"); err != nil {
 		t.Fatal(err)
 	}
-	commit(2, store.Effect{Kind: store.EffectNone, Verdict: store.SkippedFrozen})
+	succeed(t, storefill.Record(n.ix.store.Reader, publisher, chain.Next(facts.Addition, "skipped", "m")))
+	succeed(t, n.ix.store.Sync())
 
 	if cached, err := n.ix.admin.Coverage(t.Context()); err != nil || !cached.Frozen {
 		t.Fatalf("got the coverage %+v, %v; want that of a frozen indexer", cached, err)
@@ -138,18 +125,8 @@ func TestShutdownWithManyPublishersEndsInTime(t *testing.T) {
 	}
 	other := admin.MappedMember{ID: peer.ID("\x00\x24\x08\x01\x12\x20" + string(digest("other")[2:])), Admin: "http://other.invalid:3002", Find: "http://other.invalid:3000"}
 	for i, id := range ids {
-		ad := cid.NewCidV1(cid.DagJSON, digest(fmt.Sprint("ad ", i)))
-		w, err := n.ix.store.Begin(store.Ad{AdRef: store.AdRef{Ad: ad, Pos: 1}, Publisher: id, Provider: id, ContextID: []byte("c"), Metadata: []byte("m")})
-		if err == nil {
-			err = w.Put([]multihash.Multihash{digest(fmt.Sprint("content ", i))})
-		}
-		if err == nil {
-			_, err = w.Commit(store.Effect{Kind: store.EffectContent, Verdict: store.Applied, Provider: &store.ProviderUpdate{Addrs: []string{"/ip4/127.0.0.1/tcp/4001"}, Time: time.Now()}})
-		}
-		if err != nil {
-			t.Fatal(err)
-		}
-		other.Publishers = append(other.Publishers, admin.MappedPublisher{Publisher: id, Role: admin.RoleOwner, Ranges: []admin.Range{{}}, Height: 1})
+		storefill.NewChain(id, id).Add(t, n.ix.store.Reader, "c", "m", digest(fmt.Sprint("content ", i)))
+		other.Publishers = append(other.Publishers, admin.MappedPublisher{Publisher: id, Role: admin.RoleOwner, Height: 1})
 	}
 	self := other
 	self.ID, self.Admin, self.Find = n.ix.id, n.admin, n.find

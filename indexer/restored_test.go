@@ -185,7 +185,7 @@ func TestDamagedPostingsMakeMissInconclusive(t *testing.T) {
 }
 
 // TestRestoredIndexerStopsWaitingForPublisher checks that a restored indexer stops waiting for a publisher when an operator
-// marks the store as complete, when the publisher becomes inactive, and when the publisher moves to another indexer.
+// marks the store as complete, when the publisher becomes inactive, and when the publisher is released.
 func TestRestoredIndexerStopsWaitingForPublisher(t *testing.T) {
 	t.Parallel()
 	g := newGrowing(t)
@@ -204,8 +204,7 @@ func TestRestoredIndexerStopsWaitingForPublisher(t *testing.T) {
 			})
 			return nil
 		},
-		"handed off": func(n *node) error { _, err := n.roleClient().Close(t.Context(), []peer.ID{g.info.ID}); return err },
-		"released":   func(n *node) error { _, err := n.roleClient().Release(t.Context(), []peer.ID{g.info.ID}); return err },
+		"released": func(n *node) error { _, err := n.roleClient().Release(t.Context(), []peer.ID{g.info.ID}); return err },
 	} {
 		t.Run(name, func(t *testing.T) {
 			g.before.Store(nil)

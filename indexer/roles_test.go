@@ -81,7 +81,8 @@ func (g *growing) grow(n int, nodes ...*node) {
 		}
 		node.eventually("head has its verdict", func() bool {
 			st, ok, err := node.ix.store.AdState(g.ads[n])
-			return err == nil && ok && st.Durable && st.Verdict != store.Pending && node.ix.store.DurableProgress(g.info.ID).Mark.Ad == g.ads[n]
+			mark := node.ix.store.DurableProgressSummary(g.info.ID).Mark.Ad
+			return err == nil && ok && st.Durable && st.Verdict != store.Pending && mark == g.ads[n]
 		})
 	}
 }
@@ -105,8 +106,7 @@ func (n *node) wantRole(want admin.PublisherRole) {
 	}
 	got := roles.Publishers[0]
 	got.Since, got.LastError, got.Multihashes, got.MultihashesPerSecond, got.IndexSeconds = time.Time{}, "", 0, 0, 0
-	got.Layout = nil // it depends on LastError, and the tests of the store check it
-	got.Log = nil    // it has random names
+	got.Log = nil // it has random names
 	if diff := cmp.Diff(want, got); diff != "" {
 		n.t.Errorf("role (-want +got):\n%s", diff)
 	}
@@ -121,16 +121,14 @@ func wantDone(t *testing.T, out []admin.Outcome, err error) {
 	}
 }
 
-// TestHandoffThroughTheAssigner moves a publisher with two providers from one node to another. It restarts the source node after telling it
-// to stop ingesting the publisher, and makes every call twice to check idempotence.
-func TestHandoffThroughTheAssigner(t *testing.T) {
+// TestHandoffAndRelease moves a publisher with two providers from one node to another, releases it at the first, and assigns it there
+// again. It repeats the calls of the roles API, which must be idempotent.
+func TestHandoffAndRelease(t *testing.T) {
 	t.Parallel()
 	ctx := t.Context()
 	g := newGrowing(t)
 	mid, last := len(g.ads)/2, len(g.ads)-1
-	key, dir := newKey(t), t.TempDir()
-	same := func(c *Config) { pooled(c); c.Key, c.DataDir = key, dir }
-	source, target := startNode(t, same), startNode(t, pooled)
+	source, target := startNode(t, pooled), startNode(t, pooled)
 	ids := []peer.ID{g.info.ID}
 	for range 2 {
 		out, err := source.roleClient().Open(ctx, ids)
@@ -138,70 +136,37 @@ func TestHandoffThroughTheAssigner(t *testing.T) {
 	}
 	g.grow(mid, source)
 	second := store.Provider{ID: target.ix.ID(), Publisher: g.info.ID, Addrs: []string{"/ip4/203.0.113.1/tcp/1"}}
-	if err := source.ix.store.RegisterProvider(second); err != nil {
-		t.Fatal(err)
-	}
-	offers, err := source.roleClient().Close(ctx, ids)
-	if err != nil || offers[0].Error != "" || offers[0].Mark != g.ads[mid].String() || offers[0].Height != uint64(mid+1) || len(offers[0].Addrs) == 0 {
-		t.Fatalf("offers %+v, %v", offers, err)
-	}
-	source.stop()
-	source = startNode(t, same)
-	again, err := source.roleClient().Close(ctx, ids)
-	if diff := cmp.Diff(offers[0].Mark, again[0].Mark); diff != "" || again[0].Height != offers[0].Height || len(again[0].Providers) != len(offers[0].Providers) || err != nil {
-		t.Errorf("closed again: %+v, %v; want as before: %+v", again, err, offers)
-	}
-	for range 2 {
-		out, err := target.roleClient().TakeOver(ctx, admin.TakeOver{From: source.ix.ID(), Offers: again})
-		wantDone(t, out, err)
-	}
-	for _, p := range offers[0].Providers {
-		var info struct{ AddrInfo peer.AddrInfo }
-		if err := json.Unmarshal(p, &info); err != nil {
-			t.Fatal(err)
+	succeed(t, source.ix.store.RegisterProvider(second))
+	succeed(t, source.handOff(target, g.info.ID))
+	for _, id := range []peer.ID{g.info.ID, second.ID} {
+		if _, ok, err := target.ix.store.Provider(id); !ok || err != nil {
+			t.Errorf("provider %s did not move: %v", id, err)
 		}
-		if _, ok, err := target.ix.store.Provider(info.AddrInfo.ID); !ok || err != nil {
-			t.Errorf("provider %s did not move: %v", info.AddrInfo.ID, err)
-		}
-	}
-	if len(offers[0].Providers) < 2 {
-		t.Errorf("%d providers were offered", len(offers[0].Providers))
 	}
 	g.grow(last, source, target)
-	source.wantRole(admin.PublisherRole{Publisher: g.info.ID, Addr: g.info.Addrs[0].String(), Role: admin.RoleHolder, Ranges: []admin.Range{{To: g.ads[mid].String()}},
-		Mark: g.ads[last].String(), Height: uint64(last + 1)})
-	target.wantRole(admin.PublisherRole{Publisher: g.info.ID, Addr: g.info.Addrs[0].String(), Role: admin.RoleOwner, Continued: source.ix.ID(),
-		Ranges: []admin.Range{{From: g.ads[mid].String()}}, Mark: g.ads[last].String(), Height: uint64(last + 1)})
+	if role := target.roles().Publishers[0]; role.Role != admin.RoleOwner || role.Continued != source.ix.ID() || role.Mark != vectorHead {
+		t.Errorf("got the role %+v, want an owner that has continued the chain up to its head", role)
+	}
 	for n, ad := range g.ads {
 		if st, known, err := target.ix.store.AdState(ad); err != nil || (n < mid && known) || (n > mid && (!known || st.Verdict == store.SkippedFrozen)) {
 			t.Errorf("ad %d at the target: %v, %v, %v", n, st.Verdict, known, err)
 		}
 	}
 
-	// A backfill fetches the older ads, after which the source is no longer needed.
-	out, err := target.roleClient().Backfill(ctx, ids)
-	wantDone(t, out, err)
-	whole := []admin.Range{{To: g.ads[mid].String()}, {From: g.ads[mid].String()}}
-	target.eventually("the chain is whole", func() bool {
-		roles, err := target.roleClient().Roles(ctx, "")
-		return err == nil && cmp.Equal(roles.Publishers[0].Ranges, whole) && !roles.Publishers[0].Filling
-	})
 	for range 2 {
-		out, err = source.roleClient().Release(ctx, ids)
+		out, err := source.roleClient().Release(ctx, ids)
 		wantDone(t, out, err)
 	}
 	if st, err := source.ix.store.Counts(); err != nil || source.providers() != 0 {
 		t.Errorf("%d providers, %+v after the release, %v", source.providers(), st, err)
 	}
+	succeed(t, source.roleClient().Unfreeze(ctx))
 	if got, err := source.ix.Admin().Preferred(ctx); err != nil || len(got) != 0 {
 		t.Errorf("preferred after the release: %v, %v", got, err)
 	}
-	if v, err := target.ix.store.Find(vectorMultihash(t, "hamt1000-7")); err != nil || len(v) == 0 {
-		t.Errorf("not found at the target: %v, %v", v, err)
-	}
 	// The release has deleted the publisher's content from the source. When the publisher is assigned there again, the source must fetch
 	// the entire chain.
-	out, err = source.roleClient().Open(ctx, ids)
+	out, err := source.roleClient().Open(ctx, ids)
 	wantDone(t, out, err)
 	g.grow(last, source)
 	if v, err := source.ix.store.Find(vectorMultihash(t, "hamt1000-7")); err != nil || len(v) == 0 {
@@ -222,13 +187,7 @@ func TestTakeoverDuringSyncSkipsNothing(t *testing.T) {
 		wantDone(t, out, err)
 		g.grow(at*mark, node)
 	}
-	if _, err := target.roleClient().Close(ctx, ids); err != nil {
-		t.Fatal(err)
-	}
-	offers, err := source.roleClient().Close(ctx, ids)
-	if err != nil {
-		t.Fatal(err)
-	}
+	succeed(t, target.stopStoring(g.info.ID))
 
 	var reached atomic.Bool
 	gate, open := context.WithCancel(ctx)
@@ -247,8 +206,7 @@ func TestTakeoverDuringSyncSkipsNothing(t *testing.T) {
 	}
 	target.eventually("the sync is at the ad that the source has applied", reached.Load)
 	time.AfterFunc(100*time.Millisecond, open)
-	out, err := target.roleClient().TakeOver(ctx, admin.TakeOver{From: source.ix.ID(), Offers: offers})
-	wantDone(t, out, err)
+	succeed(t, source.handOff(target, g.info.ID))
 	target.eventually("the new ad is applied", func() bool {
 		st, known, err := target.ix.store.AdState(g.ads[last])
 		return err == nil && known && st.Verdict == store.Applied
@@ -256,7 +214,7 @@ func TestTakeoverDuringSyncSkipsNothing(t *testing.T) {
 }
 
 // TestHandoffUsesFreezeCheckpoint checks that a frozen node hands a publisher off at the checkpoint where it froze. After the node is
-// unfrozen, it must still own the publishers that were not handed off, and must fetch the content that it skipped.
+// unfrozen, it must still own the publishers that it has not stopped storing, and must fetch the content that it skipped.
 func TestHandoffUsesFreezeCheckpoint(t *testing.T) {
 	ctx := t.Context()
 	g := newGrowing(t)
@@ -272,13 +230,16 @@ func TestHandoffUsesFreezeCheckpoint(t *testing.T) {
 		}
 		g.grow(last, n)
 	}
-	offers, err := frozen.roleClient().Close(ctx, ids)
-	if err != nil || offers[0].Mark != g.ads[mid].String() {
-		t.Errorf("offers %+v, %v; want the mark of the freeze", offers, err)
+	back := g.away() // so that the next owner stays at the checkpoint
+	next := startNode(t, pooled)
+	succeed(t, frozen.handOff(next, g.info.ID))
+	if mark := next.ix.store.ProgressSummary(g.info.ID).Mark.Ad; mark != g.ads[mid] {
+		t.Errorf("the next owner continues after %s, want the checkpoint of the freeze, %s", mark, g.ads[mid])
 	}
-	out, err := frozen.roleClient().TakeOver(ctx, admin.TakeOver{From: kept.ix.ID(), Offers: offers})
-	if err != nil || !strings.Contains(out[0].Error, admin.ErrFrozen.Error()) {
-		t.Errorf("takeover by a frozen node: %+v, %v", out, err)
+	back()
+	succeed(t, frozen.stopStoring(g.info.ID))
+	if err := kept.handOff(frozen, g.info.ID); !errors.Is(err, admin.ErrFrozen) {
+		t.Errorf("handoff to a frozen node: got %v, want ErrFrozen", err)
 	}
 	for _, n := range []*node{frozen, kept} {
 		if err := n.roleClient().Unfreeze(ctx); err != nil {
@@ -286,29 +247,25 @@ func TestHandoffUsesFreezeCheckpoint(t *testing.T) {
 		}
 	}
 	kept.eventually("what was skipped is here", func() bool {
-		wish, ok, err := kept.ix.store.Revisit(g.info.ID)
-		_ = wish
-		return err == nil && !ok
+		progress := kept.ix.store.DurableProgressSummary(g.info.ID)
+		return progress.Mark.Ad == g.ads[last] && progress.Pending == 0
 	})
 	if v, err := kept.ix.store.Find(vectorMultihash(t, "hamt1000-7")); err != nil || len(v) == 0 {
 		t.Errorf("not found: %v, %v", v, err)
 	}
-	frozen.wantRole(admin.PublisherRole{Publisher: g.info.ID, Addr: g.info.Addrs[0].String(), Role: admin.RoleHolder, Ranges: []admin.Range{{To: g.ads[mid].String()}},
+	frozen.wantRole(admin.PublisherRole{Publisher: g.info.ID, Addr: g.info.Addrs[0].String(), Role: admin.RoleHolder,
 		Mark: g.ads[last].String(), Height: uint64(last + 1)})
 }
 
-// TestRoleCallsReportErrors checks the errors for unknown publishers, policy violations, malformed offers, and nodes that are
-// not in a pool.
+// TestRoleCallsReportErrors checks the errors for policy violations, for orders without an index secret, and for nodes that are not
+// in a pool.
 func TestRoleCallsReportErrors(t *testing.T) {
 	ctx := t.Context()
 	n, single := startNode(t, pooled), startNode(t, nil)
 	c := n.roleClient()
 	id, other := n.ix.ID(), single.ix.ID()
-	if offers, err := c.Close(ctx, []peer.ID{id}); err != nil || offers[0].Error != "not owned or held here" || offers[0].Publisher != id {
-		t.Errorf("close of an unknown publisher: %+v, %v", offers, err)
-	}
-	if out, err := c.Backfill(ctx, []peer.ID{id}); err != nil || out[0].Error == "" {
-		t.Errorf("backfill of an unknown publisher: %+v, %v", out, err)
+	if err := c.SetOrders(ctx, nil); !errors.Is(err, admin.ErrNotSupported) {
+		t.Errorf("orders for a node without an index secret: got %v, want ErrNotSupported", err)
 	}
 	if err := c.Block(ctx, other); err != nil {
 		t.Fatal(err)
@@ -316,25 +273,28 @@ func TestRoleCallsReportErrors(t *testing.T) {
 	if out, err := c.Open(ctx, []peer.ID{other, id}); err != nil || out[0].Error != admin.ErrNotAllowed.Error() || out[1].Error != "" {
 		t.Errorf("open of a blocked publisher and another: %+v, %v", out, err)
 	}
-	for name, o := range map[string]admin.Offer{
-		"an error":   {Publisher: other, Error: "x"},
-		"blocked":    {Publisher: other},
-		"no CID":     {Publisher: vectorPublisher(t).ID, Mark: "x"},
-		"a provider": {Publisher: vectorPublisher(t).ID, Providers: []json.RawMessage{json.RawMessage(`{}`)}},
-		"not JSON":   {Publisher: vectorPublisher(t).ID, Providers: []json.RawMessage{json.RawMessage(`7`)}},
-	} {
-		out, err := c.TakeOver(ctx, admin.TakeOver{From: id, Offers: []admin.Offer{o}})
-		if err != nil || out[0].Error == "" || strings.Contains(out[0].Error, "log") {
-			t.Errorf("offer with %s: %+v, %v", name, out, err)
-		}
-	}
 	if _, err := single.roleClient().Roles(ctx, ""); !errors.Is(err, admin.ErrNotAssigner) {
 		t.Errorf("roles of a node without assigner: %v", err)
 	}
 }
 
-// TestCoverageIsServedToFrontends checks that the find and admin listeners serve the same coverage report, which lists the parts of each
-// chain that the indexer stores.
+// TestHandoffObeysThePolicy hands off a publisher that advertises for another provider, which the new owner's policy forbids.
+func TestHandoffObeysThePolicy(t *testing.T) {
+	t.Parallel()
+	source, target, a := startNode(t, pooled), startNode(t, func(c *Config) { c.AssignedOnly = true }), newAuthor(t)
+	a.provider = newPeer(t)
+	a.own(source)
+	a.publish("content", "metadata")
+	a.index(source)
+	if err := source.handOff(target, a.info.ID); !errors.Is(err, admin.ErrNotAllowed) {
+		t.Errorf("handoff under the strict policy: got %v, want ErrNotAllowed", err)
+	}
+	succeed(t, target.ix.policy.SetRules(admin.Policy{Allow: true, Publish: true}))
+	succeed(t, source.handOff(target, a.info.ID))
+}
+
+// TestCoverageIsServedToFrontends checks that the find and admin listeners serve the same coverage report, which lists what the indexer
+// stores of each publisher.
 func TestCoverageIsServedToFrontends(t *testing.T) {
 	ctx := t.Context()
 	n, g := startNode(t, pooled), newGrowing(t)
@@ -474,7 +434,7 @@ func TestRolesReportUnfetchedPublishers(t *testing.T) {
 func TestRolesBatchIsBoundedInGoAPI(t *testing.T) {
 	t.Parallel()
 	roles := startNode(t, pooled).ix.Roles()
-	if _, err := roles.Backfill(t.Context(), make([]peer.ID, admin.MaxBatch+1)); !errors.Is(err, admin.ErrBadRequest) {
+	if _, err := roles.Open(t.Context(), make([]peer.ID, admin.MaxBatch+1)); !errors.Is(err, admin.ErrBadRequest) {
 		t.Errorf("a batch of %d publishers: %v", admin.MaxBatch+1, err)
 	}
 }

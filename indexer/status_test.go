@@ -369,7 +369,7 @@ func TestAnnounceOfAnIndexedHeadEndsAWrongAnnounce(t *testing.T) {
 	}
 	n.eventually("the wrong announce is reported", hasFailed)
 	a.publish("new", "metadata")
-	n.eventually("a retry finds the new head", func() bool { return n.ix.store.DurableProgress(a.info.ID).Mark.Ad == a.head })
+	n.eventually("a retry finds the new head", func() bool { return n.ix.store.DurableProgressSummary(a.info.ID).Mark.Ad == a.head })
 	a.index(n)
 	n.eventually("the failure ends", func() bool { return !hasFailed() })
 }

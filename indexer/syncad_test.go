@@ -4,8 +4,6 @@ import (
 	"net/http"
 	"strconv"
 	"testing"
-
-	"github.com/signpost-index/signpost/ingest"
 )
 
 func TestSyncStopsAtAdcid(t *testing.T) {
@@ -47,7 +45,7 @@ func TestSyncStopsAtAdcid(t *testing.T) {
 			sync("adcid=nonsense", http.StatusBadRequest)
 			sync("adcid="+a.ads[c.stop].String()+c.query, http.StatusAccepted)
 			n.eventually("the sync is complete", func() bool {
-				return n.ix.store.Progress(a.info.ID).Mark.Ad == a.head && len(n.ix.ingester.Syncing()) == 0
+				return n.ix.store.ProgressSummary(a.info.ID).Mark.Ad == a.head && len(n.ix.ingester.Syncing()) == 0
 			})
 			want := make(map[string]string)
 			for _, context := range c.want {
@@ -56,18 +54,4 @@ func TestSyncStopsAtAdcid(t *testing.T) {
 			n.wantFound(want, contexts...)
 		})
 	}
-}
-
-func TestSyncDepthCountsFromDepthFrom(t *testing.T) {
-	t.Parallel()
-	n, a := startNode(t, nil), newAuthor(t)
-	contexts := []string{"too old", "older", "requested", "newer", "newest"}
-	for _, context := range contexts {
-		a.publish(context, "metadata")
-	}
-	if err := n.ix.ingester.Sync(a.info.ID, ingest.SyncOptions{Addrs: a.info.Addrs, Depth: 2, DepthFrom: a.ads[2]}); err != nil {
-		t.Fatal(err)
-	}
-	n.eventually("the head is applied", func() bool { return n.ix.store.Progress(a.info.ID).Mark.Ad == a.head })
-	n.wantFound(map[string]string{"older": "metadata", "requested": "metadata", "newer": "metadata", "newest": "metadata"}, contexts...)
 }

@@ -21,7 +21,6 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 	"github.com/multiformats/go-multiaddr"
 
-	"github.com/signpost-index/signpost/ingest/schema"
 	"github.com/signpost-index/signpost/internal/base/text"
 	"github.com/signpost-index/signpost/internal/base/wait"
 	"github.com/signpost-index/signpost/internal/network/httpath"
@@ -44,11 +43,10 @@ const (
 
 // headResult is the outcome of requesting the signed head at one address.
 type headResult struct {
-	addr   multiaddr.Multiaddr
-	pub    Publisher // nil if the address cannot be dialed
-	head   cid.Cid
-	signed *schema.SignedHead // points to head
-	err    error
+	addr multiaddr.Multiaddr
+	pub  Publisher // nil if the address cannot be dialed
+	head cid.Cid
+	err  error
 }
 
 // fetchHeadAt requests the signed head at one address.
@@ -61,7 +59,7 @@ func (s *session) fetchHeadAt(ctx context.Context, addr multiaddr.Multiaddr) hea
 	if err != nil {
 		return headResult{addr: addr, pub: pub, err: err}
 	}
-	return headResult{addr: addr, pub: pub, head: head.Head, signed: head}
+	return headResult{addr: addr, pub: pub, head: head.Head}
 }
 
 // fetchHead returns the head from the first address that serves one. It starts with one address, and asks all the

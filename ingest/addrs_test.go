@@ -5,8 +5,6 @@ import (
 	"slices"
 	"testing"
 	"time"
-
-	"github.com/signpost-index/signpost/store"
 )
 
 // wantPrimary lets pending work finish, and then checks that s is the publisher's primary address.
@@ -170,7 +168,7 @@ func TestReplayedOldHeadDoesNotRestoreRemovedContent(t *testing.T) {
 		oldHead := c.add("removed")
 		replay := n.serve(c).freezeHead()
 		takenOverAt := c.remove("removed")
-		if err := n.store.SetMark(c.id(), store.AdRef{Ad: takenOverAt, Pos: positionStride}); err != nil {
+		if err := n.store.SetMark(c.id(), takenOverAt); err != nil {
 			t.Fatal(err)
 		}
 		genuine := n.serve(c)

@@ -77,7 +77,7 @@ func TestQuotaPausesPublisherWithReason(t *testing.T) {
 	if st, ok, err := n.store.AdState(ads[0]); err != nil || ok {
 		t.Errorf("the oldest ad is %v, %v", st.Verdict, err)
 	}
-	if p := n.store.Progress(c.id()); p.Pending != 0 || p.AppliedCount != 10 {
+	if p := n.store.ProgressSummary(c.id()); p.Pending != 0 || p.AppliedCount != 10 {
 		t.Errorf("got %d applied and %d pending ads, want all 10 within the quota applied", p.AppliedCount, p.Pending)
 	}
 }
@@ -87,7 +87,7 @@ func TestPublisherWithinItsHourlyQuotaIsNotPaused(t *testing.T) {
 	n := openNode(t, vfs.NewMem(), c)
 	n.i.allowances = newAllowances(Allowance{AdsAnHour: 40})
 	n.sync(c)
-	if mark := n.store.Progress(c.id()).Mark.Ad; mark != c.head {
+	if mark := n.store.ProgressSummary(c.id()).Mark.Ad; mark != c.head {
 		t.Errorf("the checkpoint is %v, want the head", mark)
 	}
 

@@ -1,16 +1,16 @@
 package ingest
 
-// This file stores the batches of ads that a walk has loaded, and applies their removals.
+// This file adds the batches of ads that a walk has loaded to the log, and queues their additions for the lanes.
 
 import (
 	"context"
-	"fmt"
 	"slices"
 	"time"
 
 	"go.opentelemetry.io/otel/attribute"
 
 	"github.com/signpost-index/signpost/ingest/schema"
+	"github.com/signpost-index/signpost/internal/content/facts"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -37,34 +37,27 @@ func batchWeight(ad *schema.Advertisement) int {
 
 // flush stores the ads that the walk has loaded since the last flush.
 //
-// flush applies the removals first, so that the entries of superseded ads are never fetched. It then queues the other
-// ads to be applied. They are queued oldest first if this batch is the entire walk, and otherwise newest first.
+// The log applies everything but multihashes, so the entries of superseded ads are never fetched. flush then queues the remaining
+// additions. They are queued oldest first if this batch is the entire walk, and otherwise newest first.
 func (w *walk) flush(ctx context.Context, walkComplete bool) error {
 	s, jobs := w.s, w.jobs
 	w.jobs, w.weight, w.flushed = nil, 0, time.Now()
-	if len(jobs) == 0 && !walkComplete && w.row == w.at.Pos {
+	if len(jobs) == 0 && !walkComplete && w.isStored {
 		return nil
 	}
 	s.feed.beginWrite()
 	found := len(jobs)
-	record := w.record
-	if s.i.reader != nil {
-		record = w.recordInLog
-	}
-	jobs, err := record(ctx, jobs, walkComplete)
-	if err == nil {
-		jobs, err = w.applyWithoutEntries(ctx, jobs)
-		if !walkComplete || w.streams || len(jobs) < found { // a short walk is cheap to repeat, and its lanes flush anyway
-			s.i.flush()
-		}
-	}
+	jobs, err := w.record(ctx, jobs, walkComplete)
 	if err != nil {
 		s.feed.push(nil, false)
 		s.feed.noteOnDisk()
 		return err
 	}
+	if !walkComplete || w.streams || len(jobs) < found { // a short walk is cheap to repeat, and its lanes flush anyway
+		s.i.flush()
+	}
 	newest := 0
-	for newest < len(jobs) && jobs[newest].Pos > w.expressAbove {
+	for newest < len(jobs) && jobs[newest].isNew {
 		newest++
 	}
 	jobs = jobs[s.startExpressLanes(ctx, jobs[:newest]):]
@@ -77,87 +70,64 @@ func (w *walk) flush(ctx context.Context, walkComplete bool) error {
 	return nil
 }
 
-// record stores the ads and the walk's cursor, and applies the valid removals in the same transaction. It returns the other jobs.
-// It finishes even if ctx is done, so that a stopped walk keeps its progress.
+// record verifies the ads that the walk has loaded, and adds them to the log. It returns the additions whose entries are to be
+// fetched. It finishes even if ctx is done, so that a stopped walk keeps its progress.
 func (w *walk) record(ctx context.Context, jobs []job, walkComplete bool) ([]job, error) {
 	ctx = context.WithoutCancel(ctx)
-	batch := store.WalkBatch{Publisher: w.s.publisher, PreviousPos: uint64(w.row), Check: w.s.checkNotRecovered}
-	if !walkComplete {
-		batch.Cursor = &store.WalkCursor{Next: w.at.Next, Pos: uint64(w.at.Pos), Depth: w.at.Depth}
-	}
-	batch.Ads = make([]store.WalkedAd, len(jobs))
-	for n, j := range jobs {
-		removal, err := w.lane.verifyRemoval(ctx, j.ad)
-		if err != nil {
-			return nil, err
-		}
-		batch.Ads[n] = store.WalkedAd{Ad: j.Ad, Prev: j.Prev, Pos: uint64(j.Pos), Removal: removal}
-	}
-	applied, err := w.s.i.cfg.Store.Walks.Record(batch)
-	if err != nil {
+	s, reader := w.s, w.s.i.reader
+	fromHead := w.fromHead && !w.isStored
+	if err := w.saveLimit(walkComplete); err != nil {
 		return nil, err
 	}
-	w.row = 0
-	if !walkComplete {
-		w.row = w.at.Pos
-	}
-	others := jobs[:0]
-	for n, j := range jobs {
-		if applied[n] {
-			w.lane.reportApplied(ctx, j)
-		} else {
-			others = append(others, j)
+	if len(jobs) == 0 {
+		if fromHead && !walkComplete {
+			w.isStored = true
+			return nil, reader.StopAt(s.publisher, w.next)
 		}
-	}
-	return others, nil
-}
-
-// verifyRemoval returns the removal that an ad requests, or nil if the ad is not a valid removal.
-func (l *lane) verifyRemoval(ctx context.Context, ad *schema.Advertisement) (*store.Removal, error) {
-	if !ad.IsRm {
 		return nil, nil
 	}
-	if err := l.acquireCPU(ctx); err != nil {
+	s.w.setStuck(false)
+	ads, err := s.verifyAll(ctx, jobs)
+	if err != nil {
 		return nil, err
 	}
-	defer l.releaseCPU()
-	provider, err := l.validateAd(ad)
+	recorded, err := reader.Record(store.Walk{Publisher: s.publisher, Ads: ads, FromHead: fromHead, Again: w.again})
 	if err != nil {
-		return nil, nil // applyWithoutEntries stores the rejection
+		return nil, err
 	}
-	return &store.Removal{Provider: provider, ContextID: ad.ContextID, Addrs: validAddrs(ad.Addresses)}, nil
+	w.isStored = true
+
+	takes := s.i.cfg.Store.Takes(s.publisher)
+	waiting := jobs[:0]
+	for n, j := range jobs {
+		switch r := recorded[n]; {
+		case r.Outcome == facts.Pending && ads[n].Kind == facts.Addition:
+			if takes {
+				j.at, j.entriesLink = r.Position, j.ad.Entries
+				waiting = append(waiting, j)
+			} else {
+				s.recordOutcome(j.id, store.SkippedFrozen)
+			}
+		case ads[n].Kind == facts.Unverified:
+			s.reportRejected(j.id, r.Reason)
+		case ads[n].Kind == facts.Addition:
+			s.recordOutcome(j.id, store.VerdictOf(r.Outcome))
+		default:
+			s.reportApplied(ctx, j)
+		}
+	}
+	return waiting, nil
 }
 
 // reportApplied passes an ad that a walk has applied on to the mirror, the sync status, the metrics, the trace and the log.
-func (l *lane) reportApplied(ctx context.Context, j job) {
-	_, span := l.i.span(ctx, "apply ad", "ad", j.Ad)
+func (s *session) reportApplied(ctx context.Context, j job) {
+	_, span := s.i.span(ctx, "apply ad", "ad", j.id)
 	defer span.End()
 	span.SetAttributes(attribute.String("signpost.verdict", store.Applied.String()), attribute.Int("signpost.multihashes", 0))
-	file := l.startMirrorFile(j, schema.NoEntries)
+	file := (&lane{session: s}).startMirrorFile(j, schema.NoEntries)
 	defer file.close()
 	file.commit()
-	l.st.current(j.Ad)
-	l.recordOutcome(j.Ad, store.Applied)
-	l.i.log.Debug("ad done", "publisher", l.publisher, "ad", j.Ad, "verdict", store.Applied, "mhs", 0)
-}
-
-// applyWithoutEntries finishes the ads that need no entries, and returns the other jobs. Those ads are the removals that record has not
-// applied, and the ads whose content a previous owner has.
-func (w *walk) applyWithoutEntries(ctx context.Context, jobs []job) ([]job, error) {
-	if w.s.i.reader != nil {
-		return jobs, nil // the log has applied all but the multihashes
-	}
-	defer w.lane.releaseCPU()
-	spans := w.s.i.cfg.Store.Bulk
-	others := jobs[:0]
-	for _, j := range jobs {
-		if !j.ad.IsRm && !spans.Borrows(w.s.publisher, uint64(j.Pos)) {
-			others = append(others, j)
-			continue
-		}
-		if err := w.lane.apply(ctx, j); err != nil {
-			return nil, fmt.Errorf("apply ad %s: %w", j.Ad, err)
-		}
-	}
-	return others, nil
+	s.st.current(j.id)
+	s.recordOutcome(j.id, store.Applied)
+	s.i.log.Debug("ad done", "publisher", s.publisher, "ad", j.id, "verdict", store.Applied, "mhs", 0)
 }

@@ -25,7 +25,7 @@ func TestBranchFromBackupIsFollowed(t *testing.T) {
 	c.setHead(backup) // the backup is restored, but there are no new ads yet
 	n.notify(c, backup)
 	n.idle()
-	if mark := n.store.Progress(c.id()).Mark.Ad; mark != lost {
+	if mark := n.store.ProgressSummary(c.id()).Mark.Ad; mark != lost {
 		t.Errorf("a head that lags has moved the mark back to %s", mark)
 	}
 	c.put("new", late)
@@ -135,11 +135,11 @@ func TestBranchIsNotBlockedByLostAds(t *testing.T) {
 		return nil
 	})
 	n.notify(c, waits)
-	n.until("the old branch waits", func() bool { return n.store.Progress(c.id()).Pending > 0 })
+	n.until("the old branch waits", func() bool { return n.store.ProgressSummary(c.id()).Pending > 0 })
 	c.setHead(backup)
 	c.put("late", late)
 	n.notify(c, c.head)
-	n.until("the mark is on the new branch", func() bool { return n.store.Progress(c.id()).Mark.Ad == c.head })
+	n.until("the mark is on the new branch", func() bool { return n.store.ProgressSummary(c.id()).Mark.Ad == c.head })
 	n.wantFound(late, "late")
 	if st := n.verdict(waits); st.Verdict != store.Pending {
 		t.Errorf("the advertisement that waits is %s", st.Verdict)

@@ -241,13 +241,6 @@ func openNodeOn(t testing.TB, cfg store.Config, mayPublish func(id, provider pee
 	return n
 }
 
-// rangesOnly skips a test of a mechanism that a log of facts does not have.
-func rangesOnly(t *testing.T, why string) {
-	if store.Segments {
-		t.Skip(why)
-	}
-}
-
 func testLogger(t testing.TB) *slog.Logger {
 	if !testing.Verbose() {
 		return slog.New(slog.DiscardHandler)
@@ -301,7 +294,7 @@ func (n *testNode) sync(c *testChain) {
 	n.t.Helper()
 	n.notify(c, c.head)
 	n.idle()
-	if got := n.store.Progress(c.id()).Mark.Ad; got != c.head {
+	if got := n.store.ProgressSummary(c.id()).Mark.Ad; got != c.head {
 		n.t.Fatalf("mark is %s, want the head %s", got, c.head)
 	}
 }

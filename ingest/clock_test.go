@@ -60,7 +60,7 @@ func stopWithFailingAd(t *testing.T, d time.Duration) (n *testNode, c *testChain
 		t.Fatal(err)
 	}
 	st := n.verdict(ad)
-	if err := n.store.SetTrouble(c.id(), store.AdRef{Ad: ad, Pos: st.Pos}, shifted(st.Trouble, d)); err != nil {
+	if err := n.store.Reader.SetTrouble(c.id(), ad, shifted(st.Trouble, d)); err != nil {
 		t.Fatal(err)
 	}
 	n.close()
@@ -119,7 +119,7 @@ func TestClockAheadDoesNotBlockGapRetry(t *testing.T) {
 	if err := n.i.Close(); err != nil {
 		t.Fatal(err)
 	}
-	if err := n.store.SetScanTrouble(c.id(), gap.Pos, shifted(gap.Trouble, year)); err != nil {
+	if err := n.store.Reader.SetTrouble(c.id(), gap.Next, shifted(gap.Trouble, year)); err != nil {
 		t.Fatal(err)
 	}
 	n.close()

@@ -13,7 +13,6 @@ import (
 
 	"github.com/signpost-index/signpost/ingest/ipnisync/ipnihttp"
 	"github.com/signpost-index/signpost/ingest/schema"
-	"github.com/signpost-index/signpost/internal/content/recent"
 	"github.com/signpost-index/signpost/internal/features/mirror"
 	"github.com/signpost-index/signpost/store"
 )
@@ -43,8 +42,7 @@ type Config struct {
 	// Allow returns an error if this indexer must not ingest from a publisher. Notify and Sync return that error. If
 	// Allow is nil, all publishers are allowed.
 	Allow func(publisher peer.ID) error
-	// Closed reports whether only a publisher's removals and updates are to be applied. It has an effect only if the store keeps logs of
-	// facts, and may be nil.
+	// Closed reports whether only a publisher's removals and updates are to be applied. It may be nil.
 	Closed func(publisher peer.ID) bool
 	// MayPublish reports whether the peer id may publish for the provider. It is called for the publisher of a chain
 	// and, unless MaySign is set, for the signer of each ad.
@@ -61,15 +59,6 @@ type Config struct {
 	// Mirror, if not nil, receives every applied ad and its entries as a CAR file. MirrorFrom, if not nil, is checked
 	// for blocks before the publisher. They may be the same mirror, and the caller owns both.
 	Mirror, MirrorFrom *mirror.Mirror
-	// Recent, if not nil, receives the fetched blocks for other replicas. Signpost's own components use it.
-	Recent *recent.Cache
-	// List returns the CIDs of some ads that precede the given one in a publisher's chain, newest first. It is used
-	// for prefetching if the publisher does not serve lists itself (ipnihttp.ListPath). It may be nil.
-	List func(ctx context.Context, publisher peer.ID, before cid.Cid) ([]cid.Cid, error)
-	// Walked is called for each ad, from newest to oldest, when the ingester goes through an entire chain to reprocess
-	// it or to fetch its missing ads. Its last argument is the ad's successor in the chain, or cid.Undef for the newest
-	// ad. Walked must not block. It may be nil.
-	Walked func(publisher peer.ID, ad, after cid.Cid)
 	// MemoryBytes limits the total memory of running syncs. 0 means DefaultMemoryBytes.
 	MemoryBytes int64
 	// Processors is the number of CPUs that the process may use, which bounds how many blocks are
@@ -83,13 +72,7 @@ type Config struct {
 	// GiveUpAfter is how long missing entries are retried before their ad is rejected. An ad is rejected only while
 	// the publisher serves other blocks. The default is 6 h.
 	GiveUpAfter time.Duration
-	// MayGiveUp reports whether an ad that has been failing since the given time may be rejected now. If it is nil, every ad may.
-	MayGiveUp func(failingSince time.Time) bool
-	// Shared reports whether other indexers may have content of a publisher. The search for ads that were skipped during a freeze or
-	// after a handoff then cannot be ended with Ingester.Skip, because the pool would conclude that this indexer has their content. It may
-	// be nil.
-	Shared func(publisher peer.ID) bool
-	// Peers is nil unless the indexer shares its logs of facts with the other members of a pool.
+	// Peers is nil unless the indexer shares its logs with the other members of a pool.
 	Peers Peers
 	// Allowance is the quota of each publisher.
 	Allowance Allowance

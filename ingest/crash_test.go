@@ -140,7 +140,7 @@ func TestPowerLossLeavesNoRemovalPending(t *testing.T) {
 		return true
 	}
 	n = openNodeOn(t, store.Config{Dir: "data", FS: fs, MemoryBytes: 64 << 20}, crash, c)
-	c.setFault(func(cid.Cid, ipnihttp.Hint) error { // a log validates a whole batch first, so it needs these later moments
+	c.setFault(func(cid.Cid, ipnihttp.Hint) error { // a walk validates a whole batch first, so the test needs these later moments
 		crash("", "")
 		return nil
 	})
@@ -245,11 +245,8 @@ func TestPowerLossResumesLargeAd(t *testing.T) {
 	if got, err := n.store.Counts(); err != nil || got.Postings != 300 {
 		t.Errorf("counts %+v %v", got, err)
 	}
-	// Only the ad and the last 12 chunks may be fetched again, because the last durable cursor is at chunk 18.
-	want := 13
-	if store.Segments {
-		want = 12 // the log has the ad
-	}
+	// Only the last 12 chunks may be fetched again, because the last durable cursor is at chunk 18.
+	const want = 12
 	if again := c.timesAskedAll() - before; again != want {
 		t.Errorf("%d blocks fetched after the power came back, want %d", again, want)
 	}

@@ -204,7 +204,7 @@ func (w *worker) noteActivity(out outcome, duty placement.Duty) {
 		return
 	}
 	isWaiting := out.left && (!out.interrupted || out.err != nil) || !w.failed.IsZero()
-	w.setStuck(duty != placement.Follow && isWaiting && time.Now().After(w.overQuotaUntil))
+	w.setStuck(duty != placement.Follow && isWaiting && time.Now().After(w.pausedUntil))
 	w.i.cfg.Peers.ActivityChanged(w.publisher)
 }
 

@@ -11,7 +11,6 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/ingest/ipnisync/ipnihttp"
-	"github.com/signpost-index/signpost/store"
 )
 
 // TestSmallAdsTakeFewRequests checks that small ads and their entries are fetched in batches.
@@ -58,12 +57,9 @@ func TestFrozenStoreFetchesNoEntries(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			jobs = append(jobs, job{PendingAd: store.PendingAd{AdRef: store.AdRef{Ad: ad}}, entriesLink: loaded.Entries})
+			jobs = append(jobs, job{id: ad, entriesLink: loaded.Entries})
 		}
-		(&lane{session: s}).load(t.Context(), jobs)
-		if !store.Segments && (jobs[0].ad == nil || jobs[1].ad == nil) {
-			t.Fatal("the ads did not come")
-		}
+		(&lane{session: s}).loadEntries(t.Context(), jobs)
 		return jobs[0].entries != nil
 	}
 	if _, _, err := s.loadAd(t.Context(), ads[0]); err != nil { // this first request detects the publisher's support for batches

@@ -11,7 +11,7 @@ import (
 
 	"github.com/signpost-index/signpost/ingest/ipnisync/ipnihttp"
 	"github.com/signpost-index/signpost/ingest/schema"
-	"github.com/signpost-index/signpost/internal/content/rejected"
+	"github.com/signpost-index/signpost/store"
 )
 
 // entriesCursor is a position between two chunks of an ad's entries.
@@ -43,13 +43,13 @@ func decodeEntriesCursor(b []byte, root cid.Cid) entriesCursor {
 
 // fetchEntries fetches an ad's entries, starting at the given cursor, and passes each chunk to the callback. A
 // *rejection means that the entries can never be read; any other error may be transient.
-func (l *lane) fetchEntries(ctx context.Context, from entriesCursor, put putFunc) error {
+func (l *lane) fetchEntries(ctx context.Context, upload *store.Upload, from entriesCursor, put putFunc) error {
 	for at := from; at.next.Defined(); {
 		if at.chunks >= maxEntryChunks {
-			return reject("more than %d entry chunks", maxEntryChunks)
+			return &rejection{fmt.Errorf("more than %d entry chunks", maxEntryChunks)}
 		}
 		l.express = l.express && at.chunks < expressChunks
-		if err := l.awaitFollowers(ctx); err != nil {
+		if err := l.awaitFollowers(ctx, upload); err != nil {
 			return err
 		}
 		next, err := l.fetchChunk(ctx, at, put)
@@ -59,6 +59,15 @@ func (l *lane) fetchEntries(ctx context.Context, from entriesCursor, put putFunc
 		at = next
 	}
 	return nil
+}
+
+// awaitFollowers keeps a backlog from running ahead of the publisher's other owners. An express lane does not wait.
+func (l *lane) awaitFollowers(ctx context.Context, upload *store.Upload) error {
+	if l.express || !upload.IsAhead() {
+		return nil
+	}
+	l.releaseCPU()
+	return upload.AwaitFollowers(ctx)
 }
 
 // putFunc receives a chunk's multihashes and the cursor that points after the chunk. The cursor is nil if the entries
@@ -85,7 +94,7 @@ func (l *lane) fetchChunk(ctx context.Context, at entriesCursor, put putFunc) (b
 		l.entries = nil
 		l.releaseCPU()
 		if block, err = l.entryBlock(ctx, at.next); err != nil {
-			return behind, fmt.Errorf(rejected.Entries+"%w", err)
+			return behind, fmt.Errorf("entries: %w", err)
 		}
 	}
 	defer block.Release()
@@ -109,7 +118,7 @@ func (l *lane) fetchChunk(ctx context.Context, at entriesCursor, put putFunc) (b
 	for mh := range chunk.All() {
 		b.mhs = append(b.mhs, mh)
 	}
-	l.keep(at.next, block.Bytes)
+	l.file.appendBlock(at.next, block.Bytes)
 	l.i.metrics.multihashesSkipped.Add(float64(chunk.Skipped))
 	l.st.recordDownload(len(block.Bytes), len(b.mhs))
 	behind = entriesCursor{chunks: at.chunks + 1, next: chunk.Next}
@@ -137,9 +146,8 @@ func (l *lane) fetchHAMT(ctx context.Context, root cid.Cid, first ipnihttp.Block
 				return nil, err
 			}
 		}
-		kept := l.i.cfg.Mirror != nil || l.i.cfg.Recent != nil
-		if kept && schema.CheckBlock(c, last.Bytes) == nil { // WalkHAMT reports a hash mismatch
-			l.keep(c, last.Bytes)
+		if l.i.cfg.Mirror != nil && schema.CheckBlock(c, last.Bytes) == nil { // WalkHAMT reports a hash mismatch
+			l.file.appendBlock(c, last.Bytes)
 		}
 		return last.Bytes, nil
 	}
@@ -156,12 +164,6 @@ func (l *lane) fetchHAMT(ctx context.Context, root cid.Cid, first ipnihttp.Block
 		return entryError(err)
 	}
 	return nil
-}
-
-// keep passes a verified entries block to the mirror and to the recent blocks.
-func (l *lane) keep(c cid.Cid, block []byte) {
-	l.file.appendBlock(c, block)
-	l.i.cfg.Recent.AddBlock(l.publisher, c, block)
 }
 
 // entryBlock fetches an entries block from the mirror or the publisher. The caller must release it.

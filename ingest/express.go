@@ -44,7 +44,7 @@ func (s *session) startExpressLanes(ctx context.Context, jobs []job) (started in
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	contended := s.lanes > 0 || s.feed.sliceEnded() || s.i.cpuSlots.waiting.Load() > 0
-	if !contended || s.repair != nil || s.i.maxLanes == 1 {
+	if !contended || s.i.maxLanes == 1 {
 		return 0
 	}
 	for _, j := range jobs {

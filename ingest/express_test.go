@@ -47,7 +47,7 @@ func TestRemovalsDoNotWaitForTheCPUSlotsOfLanes(t *testing.T) {
 		removal := c.remove("removed")
 		n.announce(removal, server)
 		time.Sleep(time.Second)
-		if got := n.store.Progress(c.id()).Mark.Ad; got != removal {
+		if got := n.store.ProgressSummary(c.id()).Mark.Ad; got != removal {
 			t.Errorf("got the checkpoint %s, want the removal %s", got, removal)
 		}
 	})

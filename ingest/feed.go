@@ -1,7 +1,6 @@
 package ingest
 
 import (
-	"cmp"
 	"slices"
 	"sync"
 	"time"
@@ -25,23 +24,22 @@ const (
 	maxEarlyRetries = 16
 )
 
-// job is one ad to be applied.
+// job is one ad that a walk has loaded, or whose entries are to be stored.
 type job struct {
-	store.PendingAd
-	at          facts.Position        // the position in a log of facts; zero if the store keeps none
-	entriesLink cid.Cid               // from the log, so that the ad need not be fetched again
-	ad          *schema.Advertisement // nil if not fetched yet
-	raw         []byte                // the ad's block, if it is to be mirrored
-	bytes       int                   // size of the ad's block, for maxFreshBytes
+	id          cid.Cid
+	at          facts.Position // identifies the job in the feed; zero until the log has the ad
+	entriesLink cid.Cid        // from the log, so that the ad need not be fetched again
+	trouble     store.Trouble
+	isNew       bool // the ad can get an express lane
 
-	entries []byte // the first entries block; nil if not fetched yet
+	ad      *schema.Advertisement // nil if not fetched yet
+	raw     []byte                // the ad's block, if it is to be mirrored
+	bytes   int                   // size of the ad's block, for maxFreshBytes
+	entries []byte                // the first entries block; nil if not fetched yet
 }
 
-// place returns the ad's position, which identifies it in the feed.
-func (j *job) place() facts.Position { return cmp.Or(j.at, facts.InheritedPosition(uint64(j.Pos))) }
-
-// backlogReader returns the ads of a backlog that follow the given one, which is the zero job for the first page.
-type backlogReader func(again bool, after job, limit int) ([]job, error)
+// backlogReader returns the ads of the backlog that are above the given position, which is zero for the first page.
+type backlogReader func(after facts.Position, limit int) ([]job, error)
 
 // feedState is the phase of a session's feed.
 type feedState int
@@ -77,26 +75,23 @@ type feed struct {
 	missed     bool // the backlog must be read again, because it changed after the current pass started
 	hurried    bool // the next pass ignores retry times
 	// overflowed is true from when fresh has been too long until the lanes have caught up with the backlog. The older batches of a long
-	// walk then go only to disk. Otherwise the lanes would apply a few ads of each batch, and a freeze would leave too many small ranges.
+	// walk then go only to disk. Otherwise the lanes would apply a few ads of each batch, instead of the oldest ones.
 	overflowed bool
 	err        error
 }
 
 // busyAd is the state of an ad that is being applied.
 type busyAd struct {
-	again bool // the ad is being reprocessed
 	noted bool // read the backlog again after this attempt, in case the ad needs another one
 }
 
-// backlogPass is one scan over the ads that wait on disk. They are stored in two lists, the backlogs. The pass first
-// reads the backlog of ads that were never applied, and then the backlog of ads to reprocess.
+// backlogPass is one scan over the ads that wait on disk.
 type backlogPass struct {
-	page    []job     // ads read from the store but not yet examined, sorted by position
-	again   bool      // the pass is reading the backlog of ads to reprocess
-	after   job       // the last ad read from the current backlog
-	ended   bool      // both backlogs have been read
-	hurried bool      // ignore retry times
-	next    time.Time // earliest retry time of the ads left on disk; zero if there are none
+	page    []job          // ads read from the store but not yet examined, sorted by position
+	after   facts.Position // of the last ad read from the store
+	ended   bool           // the whole backlog has been read
+	hurried bool           // ignore retry times
+	next    time.Time      // earliest retry time of the ads left on disk; zero if there are none
 }
 
 // noteRetry records that an ad remains on disk, to be retried at the given time.
@@ -109,8 +104,8 @@ func (p *backlogPass) noteRetry(due time.Time) {
 // drop removes a finished ad from p.page, so that it is not handed out again. The page may have been read from the
 // store before the ad was finished.
 func (p *backlogPass) drop(done job) {
-	n, found := slices.BinarySearchFunc(p.page, done.place(), func(j job, at facts.Position) int { return j.place().Compare(at) })
-	if found && p.page[n].Again == done.Again {
+	n, found := slices.BinarySearchFunc(p.page, done.at, func(j job, at facts.Position) int { return j.at.Compare(at) })
+	if found {
 		p.page = slices.Delete(p.page, n, n+1)
 	}
 }
@@ -132,9 +127,8 @@ func (f *feed) noteEmptyBacklog() {
 	f.pass.ended = true
 }
 
-// beginWrite tells the feed that a walk is about to write ads to disk. The walk will then queue those ads with
-// feed.push, or apply them itself. Backlog reads are suspended until feed.push is called, so that the ads are not
-// handed out twice.
+// beginWrite tells the feed that a walk is about to write ads to disk. Backlog reads are suspended until the
+// walk queues those ads with feed.push, so that they are not handed out twice.
 func (f *feed) beginWrite() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -173,7 +167,7 @@ func (f *feed) push(jobs []job, atFront bool) {
 func (f *feed) claim(j job) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.busy[j.place()] = &busyAd{}
+	f.busy[j.at] = &busyAd{}
 }
 
 // inProgress returns the number of ads that are being applied, and a channel that is closed at the latest when none is left.
@@ -191,8 +185,8 @@ func (f *feed) putBack(jobs []job) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for _, j := range jobs {
-		f.missed = f.missed || f.busy[j.place()].noted
-		delete(f.busy, j.place())
+		f.missed = f.missed || f.busy[j.at].noted
+		delete(f.busy, j.at)
 		f.freshBytes += j.bytes
 	}
 	f.fresh = append(f.fresh, jobs...)
@@ -207,18 +201,11 @@ func (f *feed) reverse() {
 	slices.Reverse(f.fresh)
 }
 
-// noteOnDisk tells the feed that ads were added to a backlog on disk without being queued in memory. The arguments are
-// the added ads that must be reprocessed, if any. If one of them is being applied right now, the feed reads the backlog
-// again when that attempt has finished.
-func (f *feed) noteOnDisk(again ...store.AdRef) {
+// noteOnDisk tells the feed that ads were added to the backlog on disk without being queued in memory.
+func (f *feed) noteOnDisk() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.missed = true
-	for _, ad := range again {
-		if b := f.busy[facts.InheritedPosition(uint64(ad.Pos))]; b != nil {
-			b.noted = true
-		}
-	}
 	f.wakeLanes()
 }
 
@@ -263,7 +250,7 @@ func (f *feed) next(maxBatch int) (jobs []job, wait <-chan struct{}) {
 		f.fresh[0] = job{} // let the blocks be garbage collected
 		f.fresh = f.fresh[1:]
 		f.freshBytes -= j.bytes
-		f.busy[j.place()] = &busyAd{again: j.Again}
+		f.busy[j.at] = &busyAd{}
 		jobs = append(jobs, j)
 	}
 	for more := len(jobs) == 0; more && len(jobs) < maxBatch; {
@@ -301,23 +288,22 @@ func (f *feed) hasEnough(contended bool) bool {
 	return len(f.fresh) >= maxFresh/4 || f.freshBytes >= maxFreshBytes/4 || contended && len(f.fresh) > 0
 }
 
-// fromBacklog returns the next ad from the backlogs on disk. It skips ads that are being applied, and ads that are
-// waiting for their retry time. At the end of the backlogs, it starts over if they have changed in the meantime (see
+// fromBacklog returns the next ad from the backlog on disk. It skips ads that are being applied, and ads that are
+// waiting for their retry time. At the end of the backlog, it starts over if that has changed in the meantime (see
 // feed.missed). The caller must hold mu.
 func (f *feed) fromBacklog() (job, bool, error) {
 	for {
 		for len(f.pass.page) > 0 {
 			a := f.pass.page[0]
 			f.pass.page = f.pass.page[1:]
-			if b := f.busy[a.place()]; b != nil {
-				b.noted = b.noted || b.again != a.Again // the ad has moved between the pending and reprocessing backlogs
+			if f.busy[a.at] != nil {
 				continue
 			}
-			if a.Trouble.Next.After(time.Now()) && !f.pass.hurried {
-				f.pass.noteRetry(a.Trouble.Next)
+			if a.trouble.Next.After(time.Now()) && !f.pass.hurried {
+				f.pass.noteRetry(a.trouble.Next)
 				continue
 			}
-			f.busy[a.place()] = &busyAd{again: a.Again}
+			f.busy[a.at] = &busyAd{}
 			return a, true, nil
 		}
 		if f.writing || f.pass.ended && !f.missed {
@@ -336,15 +322,13 @@ func (f *feed) fromBacklog() (job, bool, error) {
 
 func (f *feed) readPage() error {
 	p := &f.pass
-	page, err := f.read(p.again, p.after, backlogPage)
+	page, err := f.read(p.after, backlogPage)
 	if err != nil {
 		return err
 	}
-	p.page = page
-	if len(page) == backlogPage {
-		p.after = page[len(page)-1]
-	} else { // end of this backlog
-		p.ended, p.again, p.after = p.again, true, job{}
+	p.page, p.ended = page, len(page) < backlogPage
+	if !p.ended {
+		p.after = page[len(page)-1].at
 	}
 	return nil
 }
@@ -353,8 +337,8 @@ func (f *feed) readPage() error {
 func (f *feed) done(j job, retryAt time.Time) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	noted := f.busy[j.place()].noted
-	delete(f.busy, j.place())
+	noted := f.busy[j.at].noted
+	delete(f.busy, j.at)
 	f.pass.drop(j)
 	f.missed = f.missed || noted
 	if !retryAt.IsZero() {

@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/signpost-index/signpost/store"
+	"github.com/signpost-index/signpost/internal/content/facts"
 )
 
 // one is like next, but returns a single job.
@@ -16,28 +16,23 @@ func (f *feed) one() (j job, ok bool, wait <-chan struct{}) {
 	return jobs[0], true, nil
 }
 
-// asJobs adapts a function that reads a backlog from a store.
-func asJobs(read func(again bool, after store.Position, limit int) ([]store.PendingAd, error)) backlogReader {
-	return func(again bool, after job, limit int) (jobs []job, err error) {
-		ads, err := read(again, after.Pos, limit)
-		for _, ad := range ads {
-			jobs = append(jobs, job{PendingAd: ad})
-		}
-		return jobs, err
-	}
-}
+// jobAt returns a job whose position grows with n.
+func jobAt(n int) job { return job{at: facts.Position{Seen: 1, Below: uint64(1<<31 - n)}, bytes: 500} }
+
+func emptyBacklog(facts.Position, int) ([]job, error) { return nil, nil }
+
+func neverEnds() bool { return false }
 
 // TestFeedOfAnEndlessWalkStaysSmall checks that the feed (the queue of ads to apply) forgets applied ads while a long chain walk is still
 // running.
 func TestFeedOfAnEndlessWalkStaysSmall(t *testing.T) {
-	read := func(bool, store.Position, int) ([]store.PendingAd, error) { return nil, nil }
-	f := newFeed(asJobs(read), func() bool { return false })
+	f := newFeed(emptyBacklog, neverEnds)
 	for n := range 100_000 {
-		j := job{PendingAd: store.PendingAd{AdRef: store.AdRef{Pos: store.Position(1<<40 - n)}}, bytes: 500}
+		j := jobAt(1<<30 - n)
 		f.beginWrite()
 		f.push([]job{j}, false)
 		got, ok, _ := f.one()
-		if !ok || got.Pos != j.Pos {
+		if !ok || got.at != j.at {
 			t.Fatalf("ad %d: got %+v, %v", n, got, ok)
 		}
 		f.done(got, time.Time{})
@@ -51,26 +46,25 @@ func TestFeedOfAnEndlessWalkStaysSmall(t *testing.T) {
 // and then from a chain walk. The feed must return the ad only once.
 func TestFeedGivesNoAdOfThePageTwice(t *testing.T) {
 	const waiting = 10
-	var page []store.PendingAd
+	var page []job
 	for n := range waiting {
-		page = append(page, store.PendingAd{AdRef: store.AdRef{Pos: store.Position(n + 1)}})
+		page = append(page, jobAt(n+1))
 	}
 	reads := 0
-	read := func(again bool, _ store.Position, _ int) ([]store.PendingAd, error) {
-		if reads++; again || reads > 1 {
+	f := newFeed(func(facts.Position, int) ([]job, error) {
+		if reads++; reads > 1 {
 			return nil, nil
 		}
 		return page, nil
-	}
-	f := newFeed(asJobs(read), func() bool { return false })
+	}, neverEnds)
 	first, ok, _ := f.one()
-	if !ok || first.Pos != 1 {
+	if !ok || first.at != jobAt(1).at {
 		t.Fatalf("first %+v", first)
 	}
-	last := job{PendingAd: page[waiting-1], bytes: 1}
+	last := jobAt(waiting)
 	f.push([]job{last}, true)
 	for n := range 10 * backlogPage { // enough ads to make the feed forget applied ones
-		j := job{PendingAd: store.PendingAd{AdRef: store.AdRef{Pos: store.Position(1000 + n)}}, bytes: 1}
+		j := jobAt(1000 + n)
 		f.push([]job{j}, false)
 		got, ok, _ := f.one()
 		if !ok {
@@ -80,85 +74,51 @@ func TestFeedGivesNoAdOfThePageTwice(t *testing.T) {
 	}
 	f.done(first, time.Time{})
 	f.setState(feedDraining)
-	given := map[store.Position]int{last.Pos: 1, 1: 1}
+	given := map[facts.Position]int{last.at: 1, first.at: 1}
 	for {
 		j, ok, _ := f.one()
 		if !ok {
 			break
 		}
-		given[j.Pos]++
+		given[j.at]++
 		f.done(j, time.Time{})
 	}
-	for pos := store.Position(1); pos <= waiting; pos++ {
-		if given[pos] != 1 {
-			t.Errorf("ad at %d was given %d times", pos, given[pos])
+	for n := 1; n <= waiting; n++ {
+		if got := given[jobAt(n).at]; got != 1 {
+			t.Errorf("ad %d was given %d times", n, got)
 		}
-	}
-}
-
-// TestFeedGivesAnAdThatIsNotedWhileBusy covers an ad that is queued for reprocessing just after its commit, while the lane (the
-// goroutine that applies the ad) has not yet called done. The feed must return the ad again after that call.
-func TestFeedGivesAnAdThatIsNotedWhileBusy(t *testing.T) {
-	ad := store.PendingAd{AdRef: store.AdRef{Pos: 7}, Again: true}
-	read := func(again bool, after store.Position, _ int) ([]store.PendingAd, error) {
-		if !again || after >= ad.Pos {
-			return nil, nil
-		}
-		return []store.PendingAd{ad}, nil
-	}
-	f := newFeed(asJobs(read), func() bool { return false })
-	j, ok, _ := f.one()
-	if !ok {
-		t.Fatal("the ad is not given")
-	}
-	f.noteOnDisk(ad.AdRef)
-	if _, ok, _ := f.one(); ok { // the feed finds the ad on disk again while a lane is still applying it
-		t.Fatal("the ad is given to two lanes")
-	}
-	f.done(j, time.Time{})
-	if again, ok, _ := f.one(); !ok || again.Pos != ad.Pos {
-		t.Errorf("the ad noted anew is not given: %+v, %v", again, ok)
 	}
 }
 
 // TestFeedGivesNoAdThatAWalkIsWriting checks that the feed withholds ads that a chain walk has stored on disk but not yet pushed to
-// the feed. These ads may be removals, which the walk applies itself.
+// the feed. It would otherwise return them twice.
 func TestFeedGivesNoAdThatAWalkIsWriting(t *testing.T) {
-	removal, content := store.PendingAd{AdRef: store.AdRef{Pos: 1}}, store.PendingAd{AdRef: store.AdRef{Pos: 2}}
-	disk := []store.PendingAd{removal, content}
-	read := func(again bool, _ store.Position, _ int) ([]store.PendingAd, error) {
-		if again {
-			return nil, nil
-		}
-		return disk, nil
-	}
-	f := newFeed(asJobs(read), func() bool { return false })
+	content := jobAt(1)
+	f := newFeed(func(facts.Position, int) ([]job, error) { return []job{content}, nil }, neverEnds)
 	f.beginWrite()
 	if j, ok, wait := f.one(); ok || wait == nil {
-		t.Fatalf("ad %d is given before it is pushed, or the lane ends", j.Pos)
+		t.Fatalf("ad %v is given before it is pushed, or the lane ends", j.at)
 	}
-	disk = disk[1:]
-	f.push([]job{{PendingAd: content}}, false)
-	if j, ok, _ := f.one(); !ok || j.Pos != content.Pos {
+	f.push([]job{content}, false)
+	if j, ok, _ := f.one(); !ok || j.at != content.at {
 		t.Fatalf("got %+v, %v; want the ad that was pushed", j, ok)
 	}
 	if j, ok, _ := f.one(); ok {
-		t.Errorf("ad %d is given, which was not pushed, or given already", j.Pos)
+		t.Errorf("ad %v is given, although it has been given already", j.at)
 	}
 }
 
 // TestFeedClosesOnceNothingIsLeft checks that the lanes (the goroutines that apply ads) wait while the scanner may find more ads, or while
 // another lane is busy. They must exit once the feed is empty.
 func TestFeedClosesOnceNothingIsLeft(t *testing.T) {
-	read := func(bool, store.Position, int) ([]store.PendingAd, error) { return nil, nil }
-	f := newFeed(asJobs(read), func() bool { return false })
+	f := newFeed(emptyBacklog, neverEnds)
 	wantState := func(state feedState, when string) {
 		t.Helper()
 		if _, ok, wait := f.one(); ok || (wait == nil) != (state == feedClosed) || f.state != state {
 			t.Fatalf("%s: state %d, want %d", when, f.state, state)
 		}
 	}
-	f.push([]job{{PendingAd: store.PendingAd{AdRef: store.AdRef{Pos: 1}}}}, false)
+	f.push([]job{jobAt(1)}, false)
 	j, ok, _ := f.one()
 	if !ok {
 		t.Fatal("the ad is not given")
@@ -178,26 +138,20 @@ func TestFeedClosesOnceNothingIsLeft(t *testing.T) {
 // TestAnnounceDuringAttemptCausesRetry checks that an announce during a failing attempt causes an immediate retry, because the
 // publisher may just have fixed the problem.
 func TestAnnounceDuringAttemptCausesRetry(t *testing.T) {
-	ad := store.PendingAd{AdRef: store.AdRef{Pos: 1}}
-	read := func(again bool, after store.Position, _ int) ([]store.PendingAd, error) {
-		if again || after > 0 {
-			return nil, nil
-		}
-		return []store.PendingAd{ad}, nil
-	}
-	f := newFeed(asJobs(read), func() bool { return false })
+	ad := jobAt(1)
+	f := newFeed(func(facts.Position, int) ([]job, error) { return []job{ad}, nil }, neverEnds)
 	f.skipBackoff()
 	j, ok, _ := f.one()
 	if !ok {
 		t.Fatal("nothing is given")
 	}
 	f.skipBackoff()
-	ad.Trouble.Next = time.Now().Add(time.Hour)
-	f.done(j, ad.Trouble.Next)
+	ad.trouble.Next = time.Now().Add(time.Hour)
+	f.done(j, ad.trouble.Next)
 	if j, ok, _ = f.one(); !ok {
 		t.Fatal("the ad is not tried for the second announce")
 	}
-	f.done(j, ad.Trouble.Next)
+	f.done(j, ad.trouble.Next)
 	if _, ok, _ = f.one(); ok {
 		t.Error("the ad is tried without an announce")
 	}

@@ -4,13 +4,10 @@ import (
 	"fmt"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"testing"
-	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/ipfs/go-cid"
-	"github.com/libp2p/go-libp2p/core/peer"
 	"github.com/multiformats/go-multihash"
 
 	"github.com/signpost-index/signpost/ingest/ipnisync/ipnihttp"
@@ -56,7 +53,7 @@ func TestFreezeTakesEffectWithinAdInFlight(t *testing.T) {
 	}
 	n.notify(c, c.head)
 	n.until("all is queued and an ad is in flight", func() bool {
-		return n.store.Progress(c.id()).Pending == queued && asked(seconds) == 1
+		return n.store.ProgressSummary(c.id()).Pending == queued && asked(seconds) == 1
 	})
 	if err := n.store.Freeze(timeNow()); err != nil {
 		t.Fatal(err)
@@ -76,15 +73,14 @@ func TestFreezeTakesEffectWithinAdInFlight(t *testing.T) {
 	if p, ok, err := n.store.Provider(c.id()); err != nil || !ok || p.FrozenAt != mark {
 		t.Errorf("frozen at %v, %v; want %v, the last ad below the one in flight", p.FrozenAt, err, mark)
 	}
-	if p := n.store.Progress(c.id()); p.Mark.Ad != c.head || p.Pending != 0 {
+	if p := n.store.ProgressSummary(c.id()); p.Mark.Ad != c.head || p.Pending != 0 {
 		t.Errorf("mark %v, %d pending; want the head %v", p.Mark.Ad, p.Pending, c.head)
 	}
 }
 
-// TestFrozenNodeStartsNoNewWork checks that a frozen node ignores metadata and address updates for contexts and providers that it
-// does not already have.
-func TestFrozenNodeStartsNoNewWork(t *testing.T) {
-	rangesOnly(t, "a log applies all but multihashes, because it does not read those ads again after a thaw")
+// TestFrozenNodeAppliesEverythingButContent checks that a frozen node applies metadata and address updates, even for contexts and providers
+// that it does not have yet, because it does not read those ads again after a thaw.
+func TestFrozenNodeAppliesEverythingButContent(t *testing.T) {
 	c, other := newTestChain(t), newTestChain(t)
 	mhs := testMultihashes(t, "a", 10)
 	c.put("a", mhs)
@@ -101,7 +97,7 @@ func TestFrozenNodeStartsNoNewWork(t *testing.T) {
 	n.sync(c)
 	n.sync(other)
 	for ad, want := range map[cid.Cid]store.Verdict{
-		held: store.Applied, unknown: store.SkippedFrozen, stranger: store.SkippedFrozen, content: store.SkippedFrozen,
+		held: store.Applied, unknown: store.Applied, stranger: store.Applied, content: store.SkippedFrozen,
 	} {
 		if st := n.verdict(ad); st.Verdict != want {
 			t.Errorf("ad %s is %v, want %v", ad, st.Verdict, want)
@@ -110,8 +106,8 @@ func TestFrozenNodeStartsNoNewWork(t *testing.T) {
 	if p, _, err := n.store.Provider(c.id()); err != nil || len(p.Addrs) != 1 || p.Addrs[0] != moved[0] {
 		t.Errorf("addresses of the provider that is held: %v, %v", p.Addrs, err)
 	}
-	if _, ok, err := n.store.Provider(other.id()); ok || err != nil {
-		t.Errorf("a new provider was taken up: %v, %v", ok, err)
+	if _, ok, err := n.store.Provider(other.id()); !ok || err != nil {
+		t.Errorf("the new provider is not registered (error %v)", err)
 	}
 	if st, err := n.store.Stats(); err != nil || st.Records != 1 {
 		t.Errorf("%d records, %v; want one", st.Records, err)
@@ -218,7 +214,7 @@ func TestUnfreezeFetchesSkippedContentBehindAGap(t *testing.T) {
 		return nil
 	})
 	n.notify(c, c.put("newer", newer))
-	n.until("the newest ad is skipped", func() bool { return n.store.Progress(c.id()).AppliedCount == 1 })
+	n.until("the newest ad is skipped", func() bool { return n.store.ProgressSummary(c.id()).AppliedCount == 1 })
 
 	if err := n.store.Unfreeze(); err != nil {
 		t.Fatal(err)
@@ -227,56 +223,34 @@ func TestUnfreezeFetchesSkippedContentBehindAGap(t *testing.T) {
 	n.until("the skipped content is found", func() bool { return len(n.found(older[1])) > 0 && len(n.found(newer[1])) > 0 })
 }
 
-// TestUnfreezeKeepsSeekingSkippedContent makes the publisher lose an ad that the node has skipped. If the node gave up, it would report
-// the checkpoint that it reached while it was frozen, and a drain could then delete the only copy of that content. An operator can end the
-// search only if no other indexer may have the content.
+// TestUnfreezeKeepsSeekingSkippedContent makes the publisher lose the entries of an ad that the node has skipped. The node must not report
+// the checkpoint that it reached while it was frozen until an operator has given up that content.
 func TestUnfreezeKeepsSeekingSkippedContent(t *testing.T) {
-	rangesOnly(t, "a log does not fetch the skipped ads again")
-	for _, shared := range []bool{false, true} {
-		t.Run(fmt.Sprint("shared=", shared), func(t *testing.T) {
-			c := newTestChain(t)
-			before := c.put("before", testMultihashes(t, "before", 2))
-			n := openNode(t, vfs.NewMem(), c)
-			n.i.cfg.GiveUpAfter = time.Nanosecond
-			n.i.cfg.Shared = func(peer.ID) bool { return shared }
-			n.sync(c)
-			if err := n.store.Freeze(timeNow()); err != nil {
-				t.Fatal(err)
-			}
-			lost := c.put("lost", testMultihashes(t, "lost", 2))
-			newest := c.put("newest", testMultihashes(t, "newest", 2))
-			n.sync(c)
+	c := newTestChain(t)
+	before, _ := c.content("before", 2)
+	n := openNode(t, vfs.NewMem(), c)
+	n.sync(c)
+	succeed(t, n.store.Freeze(timeNow()))
+	lost, lostEntries := c.content("lost", 2)
+	newest, _ := c.content("newest", 2)
+	n.sync(c)
 
-			var attempts atomic.Int32
-			c.setFault(func(k cid.Cid, _ ipnihttp.Hint) error {
-				if k != lost {
-					return nil
-				}
-				attempts.Add(1)
-				return ipnihttp.ErrNotFound
-			})
-			if err := n.store.Unfreeze(); err != nil {
-				t.Fatal(err)
-			}
-			n.notify(c, c.head)
-			reports := func(ad cid.Cid) bool {
-				st, err := n.store.ChainState(c.id())
-				return err == nil && st.Ad == ad
-			}
-			n.until("the node gives up or keeps retrying", func() bool { return reports(newest) || attempts.Load() > 8 })
-			if !reports(before) {
-				t.Fatal("the node does not report the checkpoint before the freeze")
-			}
-			err := n.i.Skip(c.id(), lost, "it is lost")
-			if refused := err != nil; refused != shared {
-				t.Fatalf("Skip: got error %v, want a refusal: %v", err, shared)
-			}
-			if !shared {
-				n.until("the node reports the newest checkpoint", func() bool { return reports(newest) })
-				if st := n.verdict(lost); st.Verdict != store.Rejected {
-					t.Errorf("got the outcome %v after Skip, want a rejection", st.Verdict)
-				}
-			}
-		})
+	c.lose(lost, lostEntries)
+	succeed(t, n.store.Unfreeze())
+	n.notify(c, c.head)
+	reports := func(ad cid.Cid) bool {
+		st, err := n.store.ChainState(c.id())
+		return err == nil && st.Ad == ad
+	}
+	n.until("the node keeps retrying", func() bool { return c.timesAsked(lostEntries) > 8 && n.verdict(newest).Verdict == store.Applied })
+	n.wantFound(testMultihashes(t, "newest", 2), "newest")
+	succeed(t, n.store.Sync())
+	if !reports(before) {
+		t.Fatal("the node does not report the checkpoint before the freeze")
+	}
+	succeed(t, n.i.Skip(c.id(), lost, "it is lost"))
+	n.until("the node reports the newest checkpoint", func() bool { return reports(newest) })
+	if st := n.verdict(lost); st.Verdict != store.Rejected {
+		t.Errorf("got the outcome %v after Skip, want a rejection", st.Verdict)
 	}
 }

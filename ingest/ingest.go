@@ -7,12 +7,15 @@
 //	Notify ──► worker (one per publisher, exists only while there is work)
 //	             └► session (one time slice)
 //	                  scanner:  head  fetch the signed head, and verify it against the publisher's peer ID
-//	                            walk  follow PreviousID back to a known ad; store the CIDs, their
-//	                                  positions and the walk's cursor; apply removals immediately
-//	                  lanes:    one ad each: verify, fetch entries, AdWriter.Put … Commit
+//	                            walk  follow PreviousID back to a known ad; verify the ads, and add them
+//	                                  to the publisher's log, which applies all but their multihashes
+//	                  lanes:    one addition each: fetch its entries, and store them as an item
+//
+// The log (doc/engineers/replication.md) decides what to do: walks fetch what it lists as unread, and lanes what it lists as unstored.
+// A thaw, a requeue, a closed gap and a resync therefore need no code of their own here.
 //
 // The comment at the top of slots.go describes how publishers share the indexer, and the one in addrs.go how their
-// addresses are chosen. The one in repair.go describes how another replica stands in for a failing publisher.
+// addresses are chosen. The one in duty.go describes what the members of a pool do that do not read a chain.
 // doc/engineers/indexer.md lists the guarantees, the order of work, the possible outcomes of an ad, and the limits.
 //
 // Package store holds the index, and package ingest/ipnisync fetches blocks. Config.Allow and Config.MayPublish
@@ -72,10 +75,6 @@ const (
 	// ad resumes from its last checkpoint. The value is a quarter of a typical chunk, so that tiny chunks do not each
 	// need a checkpoint.
 	cursorEvery = 4096
-	// positionStride is the distance between the starting positions of successive walks. A walk numbers the ads in
-	// descending order, starting at the head. It does not know how many ads it will find, so it needs a large range of
-	// unused positions.
-	positionStride = store.Position(1) << 32
 	// minMemoryBytes is the memory needed to decode one block of the maximum size.
 	minMemoryBytes = 32 << 20
 	// maxWaiting limits the number of publishers with running or queued work.
@@ -100,8 +99,7 @@ type Ingester struct {
 	metrics *ingestMetrics
 	tracer  trace.Tracer
 
-	reader    *store.Reader // nil unless the store keeps logs of facts; see logwalk.go
-	inventory store.Inventory
+	reader    *store.Reader
 	diskQuota store.Quota
 
 	slots *slots // session slots for publishers that have served a valid head
@@ -110,7 +108,7 @@ type Ingester struct {
 	unverifiedSlots *slots
 	capacity
 	express      capacity            // for express lanes
-	walking      capacity            // for walks, which apply only ads without entries
+	walking      capacity            // for walks, so that removals do not wait for lanes that a compaction delays
 	lanes        *semaphore.Weighted // see maxAllLanes
 	runningLanes atomic.Int64        // of all sessions, without express lanes
 	expressLanes *semaphore.Weighted // see maxAllExpressLanes
@@ -124,9 +122,8 @@ type Ingester struct {
 	syncShortly func()      // Store.SyncShortly; replaced in tests
 
 	// These are copies of constants, so that tests can lower them.
-	cursorEvery, maxLanes, maxWalk, maxUnverified       int
-	maxScans, maxHiddenAds, maxRemovedInMemory          int
-	tryUnverifiedFor, headLagTimeout, handoffLagTimeout time.Duration
+	cursorEvery, maxLanes, maxWalk, maxUnverified, maxGaps int
+	tryUnverifiedFor, headLagTimeout, handoffLagTimeout    time.Duration
 
 	ctx    context.Context
 	cancel context.CancelFunc
@@ -170,14 +167,12 @@ func Open(cfg Config) (*Ingester, error) {
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	m := newIngestMetrics(cfg.Registerer, cfg.Mirror.Status)
-	inventory := cfg.Store.Inventory
 	return &Ingester{
 		cfg:             cfg,
 		log:             cfg.Logger,
 		metrics:         m,
 		reader:          cfg.Store.Reader,
-		inventory:       inventory,
-		diskQuota:       inventory.Quota(),
+		diskQuota:       cfg.Store.Inventory.Quota(),
 		tracer:          cfg.Tracers.Tracer("github.com/signpost-index/signpost/ingest"),
 		slots:           newSlots(maxSessions, sessionTimeSlice),
 		unverifiedSlots: newSlots(maxUnverifiedSessions, sessionTimeSlice),
@@ -199,8 +194,7 @@ func Open(cfg Config) (*Ingester, error) {
 		workers: make(map[peer.ID]*worker), unverified: make(map[peer.ID]*worker),
 		status: newStatusBook(cfg.Store.ChangeLog),
 
-		cursorEvery: cursorEvery, maxLanes: maxLanes, maxWalk: maxScanAds, maxUnverified: maxUnverified,
-		maxScans: maxScans, maxHiddenAds: maxHiddenAds, maxRemovedInMemory: maxRemovedInMemory,
+		cursorEvery: cursorEvery, maxLanes: maxLanes, maxWalk: maxScanAds, maxUnverified: maxUnverified, maxGaps: maxGaps,
 		tryUnverifiedFor: tryUnverifiedFor, headLagTimeout: headLagTimeout, handoffLagTimeout: handoffLagTimeout,
 	}, nil
 }

@@ -238,7 +238,7 @@ func testBadAd(t *testing.T, bad cid.Cid, raw []byte, want store.Verdict) {
 		n.i.Forget(c.id())
 		n.idle()
 		n.wantFound(mhs, "good")
-		if p := n.store.Progress(c.id()); p.Mark.Ad.Defined() {
+		if p := n.store.ProgressSummary(c.id()); p.Mark.Ad.Defined() {
 			t.Errorf("mark %s stands above a gap", p.Mark.Ad)
 		}
 		return
@@ -369,7 +369,7 @@ func TestMissingEntriesAreRetriedThenRejected(t *testing.T) {
 func TestTransientErrorDelaysTheAdAlone(t *testing.T) {
 	c := newTestChain(t)
 	a, b := testMultihashes(t, "a", 10), testMultihashes(t, "b", 10)
-	c.put("a", a)
+	intact := c.put("a", a)
 	entries := c.entries(b, 10)
 	c.ad(schema.Advertisement{ContextID: []byte("b"), Metadata: bitswap, Entries: entries})
 	c.setFault(func(k cid.Cid, _ ipnihttp.Hint) error {
@@ -381,6 +381,7 @@ func TestTransientErrorDelaysTheAdAlone(t *testing.T) {
 	n := openNode(t, vfs.NewMem(), c)
 	n.notify(c, c.head)
 	n.until("the ad has failed", func() bool { p, ok, _ := n.store.Provider(c.id()); return ok && p.LastError != "" })
+	n.untilApplied(c, intact) // the two ads have concurrent lanes
 	n.wantFound(a, "a")
 	n.wantGone(b)
 	p, ok, err := n.store.Provider(c.id())
@@ -412,11 +413,11 @@ func TestWalkResumesAfterError(t *testing.T) {
 	n := openNode(t, vfs.NewMem(), c)
 	n.notify(c, c.head)
 	n.until("the walk failed", func() bool { return len(n.failed) > 0 })
-	n.until("what is above the gap is applied", func() bool { return n.store.Progress(c.id()).AppliedCount > 2*scanBatch })
+	n.until("what is above the gap is applied", func() bool { return n.store.ProgressSummary(c.id()).AppliedCount > 2*scanBatch })
 	n.wantFound(fresh, "ctx")
 	c.setFault(nil)
 	n.idle()
-	if got := n.store.Progress(c.id()).Mark.Ad; got != c.head {
+	if got := n.store.ProgressSummary(c.id()).Mark.Ad; got != c.head {
 		t.Errorf("mark %s, want %s", got, c.head)
 	}
 	n.wantGone(old)
@@ -434,11 +435,11 @@ func TestNewerHeadsAreFollowed(t *testing.T) {
 		n.sync(c)
 	}
 	n.wantFound(all, "ctx")
-	first := n.store.Progress(c.id()).Mark
+	first := n.store.ProgressSummary(c.id()).Mark
 	c.remove("ctx")
 	n.sync(c)
 	n.wantGone(all)
-	if last := n.store.Progress(c.id()).Mark; last.Pos <= first.Pos {
+	if last := n.store.ProgressSummary(c.id()).Mark; last.Pos <= first.Pos {
 		t.Errorf("positions do not grow: %d after %d", last.Pos, first.Pos)
 	}
 }
@@ -500,7 +501,7 @@ func TestRestartResumesWithoutAnnounce(t *testing.T) {
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error, 1)
 	go func() { done <- again.i.Run(ctx) }()
-	again.until("everything is applied", func() bool { return again.store.Progress(c.id()).Mark.Ad == c.head })
+	again.until("everything is applied", func() bool { return again.store.ProgressSummary(c.id()).Mark.Ad == c.head })
 	again.wantFound(mhs, "a")
 	cancel()
 	if err := <-done; err != nil {
@@ -516,7 +517,7 @@ func TestResyncReappliesWithoutMovingCheckpoint(t *testing.T) {
 	c.put("b", b)
 	n := openNode(t, vfs.NewMem(), c)
 	n.sync(c)
-	mark := n.store.Progress(c.id()).Mark
+	mark := n.store.ProgressSummary(c.id()).Mark
 	addrs := httpath.Parse([]string{"/ip4/127.0.0.1/tcp/1/http"})
 	if err := n.i.Sync(c.id(), SyncOptions{Addrs: addrs, Resync: true}); err != nil {
 		t.Fatal(err)
@@ -524,7 +525,7 @@ func TestResyncReappliesWithoutMovingCheckpoint(t *testing.T) {
 	n.idle()
 	n.wantGone(a)
 	n.wantFound(b, "b")
-	if got := n.store.Progress(c.id()).Mark; got != mark {
+	if got := n.store.ProgressSummary(c.id()).Mark; got != mark {
 		t.Errorf("mark moved from %v to %v", mark, got)
 	}
 }
@@ -542,7 +543,7 @@ func TestDepthLimitCountsOlderAdsAsDone(t *testing.T) {
 	}
 	n.idle()
 	n.wantFound(fresh, "new")
-	if got := n.store.Progress(c.id()).Mark.Ad; got != c.head {
+	if got := n.store.ProgressSummary(c.id()).Mark.Ad; got != c.head {
 		t.Errorf("mark %s, want %s", got, c.head)
 	}
 }

@@ -7,22 +7,20 @@ import (
 	"github.com/ipfs/go-cid"
 
 	"github.com/signpost-index/signpost/ingest/ipnisync/ipnihttp"
-	"github.com/signpost-index/signpost/ingest/schema"
 	"github.com/signpost-index/signpost/store"
 )
 
 // lane is one of the goroutines that apply a publisher's ads. Each lane applies its ads sequentially, and must hold a
 // CPU slot (Ingester.cpuSlots) for CPU-bound work. If an ad's entries are already in memory, the lane keeps its slot
-// from signature verification to commit.
+// until the commit.
 type lane struct {
 	*session
-	express bool          // the lane uses Ingester.express
-	walking bool          // the lane belongs to a walk, and uses Ingester.walking
-	file    *mirrorFiles  // mirror files of the current ad; may be nil
-	entries []byte        // first entries block of the current ad; nil if not fetched yet
-	upload  *store.Upload // of the current ad, if the store keeps logs
-	cpuSlot *slot         // nil unless a CPU slot is held
-	paced   store.Turn    // acquired with cpuSlot; pauses the lane so that lookups get the CPU first
+	express bool         // the lane uses Ingester.express
+	walking bool         // the lane verifies ads for a walk, and uses Ingester.walking
+	file    *mirrorFiles // mirror files of the current ad; may be nil
+	entries []byte       // first entries block of the current ad; nil if not fetched yet
+	cpuSlot *slot        // nil unless a CPU slot is held
+	paced   store.Turn   // acquired with cpuSlot; pauses the lane so that lookups get the CPU first
 }
 
 const (
@@ -46,7 +44,7 @@ func (l *lane) run(ctx context.Context) {
 		jobs, wait := l.feed.next(n)
 		switch {
 		case len(jobs) > 0:
-			l.load(ctx, jobs)
+			l.loadEntries(ctx, jobs)
 			for n, j := range jobs {
 				// If batches have stopped working, the next fetch may hang, so first let other lanes have the remaining ads.
 				last := j.entries == nil && n+1 < len(jobs) && !l.usesBatches()
@@ -72,69 +70,25 @@ func (l *lane) run(ctx context.Context) {
 	}
 }
 
-// load prefetches the blocks for a batch of ads in two requests. The first fetches the ads that are not in memory, and
-// the second fetches the first entries block of each ad. Blocks that do not arrive are fetched individually when they
-// are needed.
-func (l *lane) load(ctx context.Context, jobs []job) {
+// loadEntries fetches the first entries block of each ad in one request. Those that do not arrive are fetched when they are needed.
+func (l *lane) loadEntries(ctx context.Context, jobs []job) {
 	if len(jobs) == 1 {
 		return
 	}
 	l.releaseCPU()
-	if l.i.reader != nil {
-		l.loadEntries(ctx, jobs)
+	if !l.i.cfg.Store.Takes(l.publisher) {
 		return
 	}
-	var cids []cid.Cid
+	links := make([]cid.Cid, 0, len(jobs))
 	for _, j := range jobs {
-		if j.ad == nil {
-			cids = append(cids, j.Ad)
+		if j.entriesLink.Defined() {
+			links = append(links, j.entriesLink)
 		}
 	}
-	blocks := l.fetchMany(ctx, cids, ipnihttp.HintAdvertisement)
+	blocks := l.fetchMany(ctx, links, ipnihttp.HintEntryChunk)
 	for n := range jobs {
-		j := &jobs[n]
-		if block := blocks[j.Ad]; block != nil {
-			if ad, err := schema.DecodeAdvertisement(j.Ad, block); err == nil {
-				j.ad, j.raw = ad, l.i.toMirror(block)
-				l.i.cfg.Recent.AddBlock(l.publisher, j.Ad, block)
-			}
-		}
+		jobs[n].entries = blocks[jobs[n].entriesLink]
 	}
-	blocks = l.fetchMany(ctx, l.neededEntries(jobs), ipnihttp.HintEntryChunk)
-	for n := range jobs {
-		if j := &jobs[n]; j.ad != nil {
-			j.entries = blocks[j.ad.Entries]
-		}
-	}
-}
-
-// neededEntries returns the links to the entries that the store will probably accept. It omits those of removed contexts, which make up
-// most of an old chain.
-func (l *lane) neededEntries(jobs []job) (needed []cid.Cid) {
-	if !l.i.cfg.Store.Takes(l.publisher) {
-		return nil
-	}
-	var ads []store.ContentAd
-	var links []cid.Cid
-	for _, j := range jobs {
-		if j.ad == nil || effectOf(j.ad) != store.EffectContent {
-			continue
-		}
-		if provider, err := j.ad.ProviderID(); err == nil {
-			ads = append(ads, store.ContentAd{Pos: uint64(j.Pos), Provider: provider, ContextID: j.ad.ContextID})
-			links = append(links, j.ad.Entries)
-		}
-	}
-	superseded, err := l.i.cfg.Store.Walks.Superseded(l.publisher, ads)
-	if err != nil {
-		return nil // applying the ads reports the error
-	}
-	for n, link := range links {
-		if !superseded[n] {
-			needed = append(needed, link)
-		}
-	}
-	return needed
 }
 
 // acquireCPU waits for a CPU slot, unless l already holds one.

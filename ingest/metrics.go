@@ -15,14 +15,12 @@ import (
 type ingestMetrics struct {
 	ads                *prometheus.CounterVec
 	adsDelayed         prometheus.Counter
-	adsKnown           prometheus.Counter
 	adsWalked          prometheus.Counter
 	gaps               prometheus.Counter
 	blocksFetched      prometheus.Counter
 	bytesFetched       prometheus.Counter
 	fetchSeconds       prometheus.Histogram
 	multihashesSkipped prometheus.Counter
-	maybeRepeated      prometheus.Counter
 	overAllowance      prometheus.Counter
 	syncsDone          prometheus.Counter
 	syncsFailed        prometheus.Counter
@@ -47,10 +45,6 @@ func newIngestMetrics(reg prometheus.Registerer, mirrorStatus func() mirror.Stat
 			Name: "signpost_ingest_ads_delayed_total",
 			Help: "Failed attempts to apply an advertisement that the indexer will retry, mostly because a publisher does not " +
 				"serve the entries. signpost status --publisher names the advertisements.",
-		}),
-		adsKnown: factory.NewCounter(prometheus.CounterOpts{
-			Name: "signpost_ingest_ads_known_total",
-			Help: "Advertisements not fetched because they were already applied as part of another publisher's chain.",
 		}),
 		adsWalked: factory.NewCounter(prometheus.CounterOpts{
 			Name: "signpost_ingest_ads_walked_total",
@@ -78,11 +72,6 @@ func newIngestMetrics(reg prometheus.Registerer, mirrorStatus func() mirror.Stat
 			Name: "signpost_ingest_multihashes_skipped_total",
 			Help: "Multihashes dropped because they cannot be decoded or exceed the size limits. " +
 				"If it grows, publishers are sending malformed entries.",
-		}),
-		maybeRepeated: factory.NewCounter(prometheus.CounterOpts{
-			Name: "signpost_ingest_maybe_repeated_multihashes_total",
-			Help: "Multihashes that may be stored twice, here and on the publisher's previous indexer, " +
-				"because an update repeated earlier entries. This is an upper bound.",
 		}),
 		overAllowance: factory.NewCounter(prometheus.CounterOpts{
 			Name: "signpost_ingest_over_allowance_total",

@@ -27,13 +27,13 @@ type mirrorFiles struct {
 // startMirrorFile starts writing the mirror file for an ad, if a mirror is configured. entriesRoot must be
 // schema.NoEntries if the ad has no entries or they have no effect.
 func (l *lane) startMirrorFile(j job, entriesRoot cid.Cid) *mirrorFiles {
-	m := &mirrorFiles{l: l, ad: j.Ad}
+	m := &mirrorFiles{l: l, ad: j.id}
 	if l.i.cfg.Mirror == nil || j.raw == nil {
 		return m
 	}
 	l.releaseCPU()
-	m.write, m.writeErr = l.i.cfg.Mirror.Create(j.Ad, entriesRoot)
-	m.appendBlock(j.Ad, j.raw)
+	m.write, m.writeErr = l.i.cfg.Mirror.Create(j.id, entriesRoot)
+	m.appendBlock(j.id, j.raw)
 	return m
 }
 

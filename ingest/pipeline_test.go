@@ -33,7 +33,7 @@ func (c *testChain) content(ctxID string, n int) (ad, entries cid.Cid) {
 
 func (n *testNode) untilApplied(c *testChain, head cid.Cid) {
 	n.t.Helper()
-	n.until("the head is applied", func() bool { return n.store.Progress(c.id()).Mark.Ad == head })
+	n.until("the head is applied", func() bool { return n.store.ProgressSummary(c.id()).Mark.Ad == head })
 }
 
 // TestEntriesOfRemovedAdAreNotFetched checks that entries are not fetched if a newer ad removes their context. Another provider's content
@@ -149,7 +149,7 @@ func TestWalkResumesAfterRestart(t *testing.T) {
 	n.know(c)
 	n.notify(c, c.head)
 	n.until("the walk failed", func() bool { return len(n.failed) > 0 })
-	n.until("what it passed is applied", func() bool { return n.store.Progress(c.id()).AppliedCount == 2*scanBatch-scanBatch/2-1 })
+	n.until("what it passed is applied", func() bool { return n.store.ProgressSummary(c.id()).AppliedCount == 2*scanBatch-scanBatch/2-1 })
 	n.close()
 	c.setFault(nil)
 	before := c.timesAsked(ads[len(ads)-1])
@@ -188,7 +188,7 @@ func TestGapIsShownAndClosesWhenTheAdComesBack(t *testing.T) {
 	n.until("what is newer is applied", func() bool { return len(n.found(testMultihashes(t, "new", 10)[9])) == 1 })
 	n.wantFound(testMultihashes(t, "new", 10), "new")
 	n.wantGone(testMultihashes(t, "old", 10))
-	if p := n.store.Progress(c.id()); p.Mark.Ad.Defined() {
+	if p := n.store.ProgressSummary(c.id()); p.Mark.Ad.Defined() {
 		t.Errorf("mark %s stands above a gap", p.Mark.Ad)
 	}
 	// A newer head must not create a second walk for the same gap.
@@ -202,7 +202,7 @@ func TestGapIsShownAndClosesWhenTheAdComesBack(t *testing.T) {
 	n.idle()
 	n.wantFound(testMultihashes(t, "old", 10), "old")
 	n.wantFound(testMultihashes(t, "missing", 10), "missing")
-	if p := n.store.Progress(c.id()); p.Mark.Ad != c.head || len(p.Scans) != 0 {
+	if p := n.store.ProgressSummary(c.id()); p.Mark.Ad != c.head || len(p.Scans) != 0 {
 		t.Errorf("mark %s and gaps %v, want the head %s and none", p.Mark.Ad, p.Scans, c.head)
 	}
 }
@@ -276,13 +276,13 @@ func TestRequeuedAdIsAppliedUnlessRemovedSince(t *testing.T) {
 	}
 }
 
-// TestSameAdsUnderAnotherPublisherAreNotFetchedAgain serves the same chain under a second publisher ID. The node fetches the ads
-// again. It must not fetch their entries again while it still stores the first publisher's content.
-func TestSameAdsUnderAnotherPublisherAreNotFetchedAgain(t *testing.T) {
-	rangesOnly(t, "each log has its own items")
+// TestSameAdsUnderAnotherPublisherOutliveTheFirst serves the same chain under a second publisher ID. Lookups must return the content once,
+// and must still return it after the first publisher has been retired.
+func TestSameAdsUnderAnotherPublisherOutliveTheFirst(t *testing.T) {
 	first := newTestChain(t)
-	_, a := first.content("a", 20)
-	_, b := first.content("b", 20)
+	first.content("a", 20)
+	first.content("b", 20)
+	first.remove("b")
 	mirror := newTestChain(t)
 	mirror.mem = ipnihttp.NewMemory(mirror.key, "")
 	second := &otherHead{testChain: mirror, of: first}
@@ -296,16 +296,16 @@ func TestSameAdsUnderAnotherPublisherAreNotFetchedAgain(t *testing.T) {
 		return dial(ai)
 	}
 	n.sync(first)
-	before := first.timesAsked(a) + first.timesAsked(b)
 	mirror.setHead(first.head)
 	n.sync(mirror)
-	if again := first.timesAsked(a) + first.timesAsked(b); again != before {
-		t.Errorf("entries were fetched %d more times for the mirror", again-before)
+	n.wantFound(testMultihashes(t, "a", 20), "a")
+	always := func(store.PublisherState) bool { return true }
+	if _, done, err := n.store.RetirePublisher(first.id(), time.Now(), always); err != nil || !done {
+		t.Fatal(done, err)
 	}
 	n.wantFound(testMultihashes(t, "a", 20), "a")
-	if st := n.verdict(first.head); st.Publisher != first.id() || st.Verdict != store.Applied {
-		t.Errorf("the ad's state is %v of %s, want applied by the first publisher", st.Verdict, st.Publisher)
-	}
+	n.wantGone(testMultihashes(t, "b", 20))
+
 	if _, err := n.store.RemoveProvider(first.id()); err != nil {
 		t.Fatal(err)
 	}
@@ -450,7 +450,7 @@ func TestNewAdsAreRecordedWhileCPUIsBusy(t *testing.T) {
 		taken = append(taken, turn)
 	}
 	n.notify(c, c.head)
-	n.until("all ads are recorded", func() bool { return n.store.Progress(c.id()).Pending == 30 })
+	n.until("all ads are recorded", func() bool { return n.store.ProgressSummary(c.id()).Pending == 30 })
 	for _, turn := range taken {
 		turn.release()
 	}

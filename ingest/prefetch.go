@@ -47,7 +47,7 @@ func newPrefetcher(ctx context.Context, s *session) *prefetcher {
 }
 
 // loadAd returns an ad and its block like session.loadAd, but uses prefetched blocks and starts further prefetches. The
-// optional function stopsAt reports whether the walk will stop at a given ad.
+// function stopsAt reports whether the walk will stop at a given ad.
 func (a *prefetcher) loadAd(ctx context.Context, c cid.Cid, stopsAt func(cid.Cid) (bool, error)) (*schema.Advertisement, []byte, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, nil, err
@@ -116,30 +116,22 @@ func (a *prefetcher) startBatch(ads []cid.Cid) {
 	})
 }
 
-// extendList requests the next part of the chain's CID list from the publisher. If the publisher serves no lists, it
-// uses Config.List instead.
+// extendList requests the next part of the chain's CID list from the publisher. Without a list, the walk loads ads one by one.
 func (a *prefetcher) extendList(ctx context.Context, stopsAt func(cid.Cid) (bool, error)) {
 	source, before := a.s.pub.Load(), a.last
 	a.last = cid.Undef
 	if source == nil {
 		return
 	}
-	var ads []cid.Cid
 	l, ok := source.Publisher.(batchPublisher)
 	a.noLists = a.noLists || !ok
-	fromMirror := a.s.prefersMirror()
-	if !a.noLists && !fromMirror {
-		var err error
-		ads, err = l.List(ctx, before)
-		a.noLists = err != nil
+	if a.noLists || a.s.prefersMirror() {
+		return
 	}
-	if others := a.s.i.cfg.List; others != nil && (a.noLists || fromMirror) {
-		ads, _ = others(ctx, a.s.publisher, before) // without a list, the walk loads ads one by one
-	}
-	end := len(ads)
-	if stopsAt != nil { // find the first known ad by binary search, because the ads after it are usually known too
-		end = sort.Search(len(ads), func(n int) bool { is, err := stopsAt(ads[n]); return is || err != nil })
-	}
+	ads, err := l.List(ctx, before)
+	a.noLists = err != nil
+	// Find the first known ad by binary search, because the ads after it are usually known too.
+	end := sort.Search(len(ads), func(n int) bool { is, err := stopsAt(ads[n]); return is || err != nil })
 	if end > 0 && end == len(ads) {
 		a.last = ads[end-1]
 	}

@@ -1,11 +1,9 @@
 package ingest
 
 import (
-	"context"
 	"net/http"
 	"net/http/httptest"
 	"net/url"
-	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -39,18 +37,16 @@ func (n *testNode) overHTTP(h http.Handler) {
 	}
 }
 
-// TestPrefetchFetchesListedChainConcurrently checks that ads are fetched concurrently if the publisher or another indexer provides a list
+// TestPrefetchFetchesListedChainConcurrently checks that ads are fetched concurrently if the publisher provides a list
 // of their CIDs. If the list is wrong or missing, the sync is slower but must still succeed.
 func TestPrefetchFetchesListedChainConcurrently(t *testing.T) {
 	none := func(w http.ResponseWriter, r *http.Request) bool { http.NotFound(w, r); return true }
 	for name, tc := range map[string]struct {
-		list   func(w http.ResponseWriter, r *http.Request) bool // handles a list request, or returns false to leave it to the publisher
-		many   bool
-		others bool // whether other indexers provide a list, through Config.List
+		list func(w http.ResponseWriter, r *http.Request) bool // handles a list request, or returns false to leave it to the publisher
+		many bool
 	}{
-		"list":      {list: func(http.ResponseWriter, *http.Request) bool { return false }, many: true},
-		"none":      {list: none},
-		"of others": {list: none, many: true, others: true},
+		"list": {list: func(http.ResponseWriter, *http.Request) bool { return false }, many: true},
+		"none": {list: none},
 		"of another chain": {list: func(w http.ResponseWriter, _ *http.Request) bool {
 			_, _ = w.Write([]byte(strings.Repeat(cidOf(t, "another").String()+"\n", 3)))
 			return true
@@ -66,15 +62,6 @@ func TestPrefetchFetchesListedChainConcurrently(t *testing.T) {
 			var now, most atomic.Int64
 			chain := ipnihttp.NewHandler(c)
 			n := openNode(t, vfs.NewMem(), c)
-			if tc.others { // the list from other indexers lacks the newest 50 ads
-				n.i.cfg.List = func(_ context.Context, publisher peer.ID, before cid.Cid) (list []cid.Cid, _ error) {
-					if at := slices.Index(ads, before); publisher == c.id() && at >= 0 && at < 150 {
-						list = slices.Clone(ads[max(at-20, 0):at])
-						slices.Reverse(list)
-					}
-					return list, nil
-				}
-			}
 			n.overHTTP(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 				if strings.HasPrefix(r.URL.Path, ipnihttp.ListPath) && tc.list(w, r) {
 					return

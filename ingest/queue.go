@@ -1,9 +1,9 @@
 package ingest
 
 import (
-	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"time"
 
@@ -54,8 +54,11 @@ func (i *Ingester) Announce(ctx context.Context, info peer.AddrInfo, head cid.Ci
 	if errors.Is(err, store.ErrFull) && i.evictFor(newcomers.HostOf(info.Addrs)) {
 		seq, err = i.cfg.Store.SetAnnounced(a)
 	}
+	if errors.Is(err, store.ErrFull) {
+		return fmt.Errorf("%w: %w", ErrBusy, err)
+	}
 	if err != nil {
-		return busyIfFull(err)
+		return err
 	}
 	if err := i.Notify(info, head); err != nil {
 		i.forgetAnnounce(info.ID, head)
@@ -71,15 +74,11 @@ type SyncOptions struct {
 	// Depth limits the walk to this many ads from the head. Older ads are marked done. Zero or a negative value means
 	// no limit.
 	Depth int
-	// DepthFrom, if it is defined, is the ad from which Depth is counted, instead of the head. The ads between the head
-	// and DepthFrom are applied too. The depth limit is lost if the indexer restarts before the walk reaches DepthFrom.
-	// If Resync is set as well, the whole chain is reprocessed.
-	DepthFrom cid.Cid
 	// StopAt, if it is defined, limits the sync to the ads that are newer than this one. StopAt and all older ads are
 	// marked done. It has no effect if it is not in the chain, or if the indexer restarts before the sync reaches it.
 	StopAt cid.Cid
-	// Resync reprocesses ads that were already applied: the newest Depth ads, or all of them. The request survives a
-	// restart.
+	// Resync reprocesses ads that were already applied: the newest Depth ads, or all of them. Without a limit, the request
+	// survives a restart.
 	Resync bool
 }
 
@@ -89,10 +88,6 @@ func (i *Ingester) Sync(publisher peer.ID, o SyncOptions) error {
 		return ErrUnknownPublisher
 	}
 	t := syncRequest{addrs: o.Addrs, depth: max(o.Depth, 0), explicit: true}
-	if o.DepthFrom.Defined() {
-		t.limit = depthLimit{from: o.DepthFrom, depth: t.depth}
-		t.depth = 0
-	}
 	t.limit.stop = o.StopAt
 	if !o.Resync {
 		return i.enqueue(publisher, t)
@@ -103,16 +98,10 @@ func (i *Ingester) Sync(publisher peer.ID, o SyncOptions) error {
 	if err := i.cfg.Allow(publisher); err != nil {
 		return err
 	}
-	depth := t.depth
-	if o.StopAt.Defined() {
-		depth = cmp.Or(depth, allAds) // without a depth, the store would assume that the entire chain is reprocessed
-	}
-	if i.reader != nil && depth > 0 {
+	if t.depth > 0 || o.StopAt.Defined() {
 		t.again = true // a Reset concerns the whole chain, so a limited resync is a walk that passes known ads
-		return i.enqueue(publisher, t)
-	}
-	if err := i.cfg.Store.AddRevisit(publisher, store.Revisit{All: true, Depth: depth}); err != nil {
-		return busyIfFull(err)
+	} else if err := i.reader.Resync(publisher, true); err != nil {
+		return err
 	}
 	return i.enqueue(publisher, t)
 }

@@ -11,7 +11,6 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 	"github.com/ipfs/go-cid"
-	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/ingest/ipnisync/ipnihttp"
 	"github.com/signpost-index/signpost/store"
@@ -77,16 +76,16 @@ func TestRecoveryReappliesLostAds(t *testing.T) {
 	n.i.syncShortly = func() {} // disable the automatic disk sync, so that the failure loses the second ad
 	n.know(c)
 	n.run()
-	n.until("the first ad is applied", func() bool { return n.store.Progress(c.id()).Mark.Ad == c.head })
+	n.until("the first ad is applied", func() bool { return n.store.ProgressSummary(c.id()).Mark.Ad == c.head })
 	if err := n.store.Sync(); err != nil {
 		t.Fatal(err)
 	}
 	c.put("b", b)
 	n.notify(c, c.head)
-	n.until("the second ad is applied", func() bool { return n.store.Progress(c.id()).Mark.Ad == c.head })
+	n.until("the second ad is applied", func() bool { return n.store.ProgressSummary(c.id()).Mark.Ad == c.head })
 	n.idle()
 	n.fail(broken)
-	n.until("the second ad is applied again", func() bool { return n.store.Progress(c.id()).Mark.Ad == c.head })
+	n.until("the second ad is applied again", func() bool { return n.store.ProgressSummary(c.id()).Mark.Ad == c.head })
 	n.wantFound(a, "a")
 	n.wantFound(b, "b")
 }
@@ -99,24 +98,16 @@ func TestRecoveryLeavesNoGapInRunningSync(t *testing.T) {
 	c.put("a", a)
 	c.put("b", b)
 	held, release := make(chan struct{}), make(chan struct{})
-	var asked atomic.Int32
-	mayPublish := func(id, provider peer.ID) bool {
-		if asked.Add(1) == 3 && !store.Segments { // mayPublish is called twice per ad, so this is the start of the second ad
-			close(held)
-			<-release
-		}
-		return id == provider
-	}
 	var fetched atomic.Int32
-	c.setFault(func(cid.Cid, ipnihttp.Hint) error { // a log has verified both ads before it stores either
-		if store.Segments && fetched.Add(1) == 5 { // after both ads, and the two chunks of the first
+	c.setFault(func(cid.Cid, ipnihttp.Hint) error { // the walk loads both ads before any entries
+		if fetched.Add(1) == 5 { // after both ads, and the two chunks of the first
 			close(held)
 			<-release
 		}
 		return nil
 	})
 	cfg, broken := failing()
-	n := openNodeOn(t, cfg, mayPublish, c)
+	n := openNodeOn(t, cfg, nil, c)
 	n.i.maxLanes = 1
 	n.i.syncShortly = func() {}
 	n.know(c)
@@ -126,7 +117,7 @@ func TestRecoveryLeavesNoGapInRunningSync(t *testing.T) {
 	n.fail(broken)
 	n.wantGone(a)
 	close(release)
-	n.until("both ads are applied", func() bool { return n.store.Progress(c.id()).Mark.Ad == c.head })
+	n.until("both ads are applied", func() bool { return n.store.ProgressSummary(c.id()).Mark.Ad == c.head })
 	n.wantFound(a, "a")
 	n.wantFound(b, "b")
 }
@@ -157,6 +148,6 @@ func TestSessionBecomesDurableSoon(t *testing.T) {
 	for _, name := range []string{"a", "b", "c"} {
 		c.put(name, testMultihashes(t, name, 20))
 		n.notify(c, c.head)
-		n.until("the ad is durable", func() bool { return n.store.DurableProgress(c.id()).Mark.Ad == c.head })
+		n.until("the ad is durable", func() bool { return n.store.DurableProgressSummary(c.id()).Mark.Ad == c.head })
 	}
 }

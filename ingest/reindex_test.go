@@ -248,10 +248,9 @@ func TestReindexOfTrimmedChainIsIncomplete(t *testing.T) {
 	}
 }
 
-// TestReindexIsIncompleteWithoutOlderRange covers an indexer that stores two separate ranges of a chain, because another indexer owned the
-// publisher in between. A resync does not restore the older range, so the reindex must stay incomplete.
-func TestReindexIsIncompleteWithoutOlderRange(t *testing.T) {
-	rangesOnly(t, "a log has no ranges")
+// TestReindexRestoresContentFromBeforeAHandoff covers an indexer that has handed a publisher off, and has later taken it over again. A
+// reindex must not end at the takeover.
+func TestReindexRestoresContentFromBeforeAHandoff(t *testing.T) {
 	c := newTestChain(t)
 	r := &reindexed{c: c, fs: vfs.NewMem()}
 	put := func(n int) {
@@ -268,20 +267,14 @@ func TestReindexIsIncompleteWithoutOlderRange(t *testing.T) {
 	r.sync(c)
 	r.closeRole(c)
 	put(10)
-	o := store.Takeover{Publisher: c.id(), From: "source", Mark: store.AdRef{Ad: r.ads[25], Pos: 100 * positionStride}, Height: 26}
-	if err := r.store.TakeOver([]store.Takeover{o})[0]; err != nil {
-		t.Fatal(err)
-	}
+	r.takeOver(c, r.ads[25])
 	r.sync(c)
-	r.wantRanges(c, store.Range{To: r.ads[19]}, store.Range{From: r.ads[25]})
 	r.lose()
 	if err := r.i.Sync(c.id(), SyncOptions{Resync: true}); err != nil {
 		t.Fatal(err)
 	}
 	r.idle()
-	if n := r.reapplying(); n != 1 {
-		t.Errorf("%d publishers are yet to be applied again, want the one with an older range", n)
-	}
+	r.mustComeBack()
 }
 
 // TestReindexRewritesPartlyLostAd checks that an ad that was in progress when postings were lost is written again from its first

@@ -4,23 +4,20 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math"
 	"slices"
 	"time"
 
 	"github.com/ipfs/go-cid"
 
 	"github.com/signpost-index/signpost/ingest/ipnisync/ipnihttp"
-	"github.com/signpost-index/signpost/store"
 )
 
 // maxConsecutiveSyncs is the number of sync requests after which a session gives its other work a turn. Without this
 // limit, a publisher that announces more often than once per round trip would never have its older ads indexed.
 const maxConsecutiveSyncs = 2
 
-// scanner is the main loop of a session. It does three kinds of work, in order of priority: it syncs to new heads,
-// resumes unfinished walks, and queues ads for reprocessing. It returns when no work is left, the time slice ends, or
-// an error ends the session.
+// scanner is the main loop of a session. It syncs to new heads and, with a lower priority, resumes unfinished walks. It
+// returns when no work is left, the time slice ends, or an error ends the session.
 func (s *session) scanner(ctx context.Context) error {
 	var err error
 	syncs := 0
@@ -81,50 +78,21 @@ func (s *session) finishLanes(ctx context.Context) error {
 	return nil
 }
 
-// readChain continues one unfinished walk or reprocessing walk, and reports whether any was due. It skims the chain instead while the
-// disk quota is full.
+// readChain continues one unfinished walk, and reports whether any was due. It skims the chain instead while the log may not grow.
 func (s *session) readChain(ctx context.Context) (worked bool, err error) {
-	if s.i.reader != nil {
-		return s.readIntoLog(ctx)
+	if head := s.i.reader.Logs.Head(s.publisher); head.Reading.NeedsHead && s.w.headWantedAt != head.Reset+1 {
+		s.w.headWantedAt = head.Reset + 1
+		s.w.requestHead()
 	}
 	if s.i.skims(s.publisher) {
 		return s.skimOnce(ctx)
 	}
+	wasSkimming := s.w.skim != nil
 	s.w.endSkim()
-	walks, err := s.dueWalks()
-	if err != nil {
-		return false, err
+	if wasSkimming {
+		return true, nil // the head comes first, because the log does not have the skimmed removals of what is behind its gaps
 	}
-	if len(walks) > 0 {
-		s.skipBackoffBelow = min(s.skipBackoffBelow, walks[0].Pos)
-		if postponed, err := s.postponeBehindGap(walks[0]); postponed || err != nil {
-			return true, err
-		}
-		if err := s.resumeWalk(walks[0]).run(ctx); !errors.Is(err, store.ErrQuotaFull) {
-			return true, err
-		}
-		return true, nil
-	}
-	again, err := s.dueRevisit()
-	if err != nil || again == nil {
-		return false, err
-	}
-	return true, again.run(ctx, s)
-}
-
-// postponeBehindGap makes a walk that starts at the end of a copied range wait for the next newer gap, and reports whether there is one.
-// No walk has led to that range. The unread ads after it may remove the older content, or show that a previous owner has it already.
-func (s *session) postponeBehindGap(walk store.Scan) (postponed bool, err error) {
-	st := s.i.cfg.Store
-	if !st.Bulk.CopyEndsAt(s.publisher, uint64(walk.Pos)) {
-		return false, nil
-	}
-	scans, err := st.Scans(s.publisher)
-	i := slices.IndexFunc(scans, func(sc store.Scan) bool { return sc.Pos == walk.Pos })
-	if err != nil || i < 1 || !scans[i-1].Trouble.Next.After(time.Now()) {
-		return false, err
-	}
-	return true, st.SetScanTrouble(s.publisher, walk.Pos, scans[i-1].Trouble)
+	return s.resumeWalk(ctx)
 }
 
 // waitForWork blocks the scanner while other goroutines apply the session's ads. It returns true if the scanner should
@@ -157,43 +125,6 @@ func (s *session) waitForWork(ctx context.Context) bool {
 			return s.feed.setState(feedScanning)
 		}
 	}
-}
-
-// loadStopAds fills s.known with the ads at which a walk must always stop, even if the store has no other record of
-// them:
-//   - the checkpoint, which is the newest ad such that it and all older ads are done;
-//   - the newest known ad;
-//   - the next ad of each unfinished walk.
-//
-// It returns the unfinished walks, newest first.
-func (s *session) loadStopAds() ([]store.Scan, error) {
-	st := s.i.cfg.Store
-	clear(s.known)
-	if mark := st.ProgressSummary(s.publisher).Mark.Ad; mark.Defined() {
-		s.known[mark] = true
-	}
-	newest, ok, err := st.Newest(s.publisher)
-	if err != nil {
-		return nil, err
-	}
-	if ok {
-		s.known[newest.Ad] = true
-	}
-	scans, err := s.readScans()
-	for _, sc := range scans {
-		s.known[sc.Next] = true
-	}
-	return scans, err
-}
-
-// dueWalks returns the unfinished walks that can resume now, newest first.
-func (s *session) dueWalks() ([]store.Scan, error) {
-	if scans, err := s.i.cfg.Store.Scans(s.publisher); err != nil || len(scans) == 0 {
-		return nil, err
-	}
-	scans, err := s.loadStopAds()
-	now := time.Now()
-	return slices.DeleteFunc(scans, func(sc store.Scan) bool { return sc.Trouble.Next.After(now) && sc.Pos >= s.skipBackoffBelow }), err
 }
 
 // runSyncRequest carries out the sync request t, and schedules a retry if the sync fails. It returns only errors that
@@ -300,7 +231,7 @@ func (s *session) follow(ctx context.Context, r headResult, t *syncRequest) erro
 	s.addLanes(ctx)
 	s.dropOvertaken(t, r.head)
 	s.i.stages.announced(r.head, t.announcedAt(r.head))
-	return s.walkFromHead(ctx, r.signed, *t)
+	return s.walkFromHead(ctx, r.head, *t)
 }
 
 // dropOvertaken removes the announces that an earlier attempt has not found in the chain, if the publisher has since announced a new ad
@@ -363,25 +294,18 @@ func (s *session) checkAnnounced(t *syncRequest, head cid.Cid) error {
 	return fmt.Errorf("%w: announced %s, signed head is %s", ErrNotInChain, left[0].head, head)
 }
 
-// skipBackoff ends the retry backoff of the publisher's failed ads and stalled walks, including a reprocessing walk. It
-// is called when the publisher announces again, and is rate-limited; see maxEarlyRetries.
+// skipBackoff ends the retry backoff of the publisher's failed ads and stalled walks. It is called when the publisher
+// announces again, and is rate-limited; see maxEarlyRetries.
 func (s *session) skipBackoff() {
 	if !s.w.earlyRetries.Allow() {
 		return
 	}
 	s.feed.skipBackoff()
-	s.skipBackoffBelow = math.MaxUint64
-	if s.w.revisit != nil {
-		s.w.revisit.trouble.Next = time.Time{}
-	}
+	s.skipsBackoff = true
 }
 
-// isKnown reports whether a walk should stop at the ad. It should stop if the ad was already scanned or applied as part
-// of this publisher's chain, or if another walk will resume at the ad.
+// isKnown reports whether a walk should stop at the ad, because the publisher's log has it already.
 func (s *session) isKnown(ad cid.Cid) (bool, error) {
-	if s.known[ad] {
-		return true, nil
-	}
 	return s.i.cfg.Store.InChain(s.publisher, ad)
 }
 

@@ -30,7 +30,7 @@ func TestFrequentAnnouncesDoNotStarveTheBacklog(t *testing.T) {
 	n := openNode(t, vfs.NewMem(), c)
 	announceContinuously(t, n, c)
 	n.notify(c, c.head)
-	n.until("the whole chain is applied", func() bool { return n.store.Progress(c.id()).Mark.Ad == c.head })
+	n.until("the whole chain is applied", func() bool { return n.store.ProgressSummary(c.id()).Mark.Ad == c.head })
 }
 
 func TestFrequentAnnouncesDoNotStarveReprocessing(t *testing.T) {

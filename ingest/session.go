@@ -13,13 +13,13 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/ingest/ipnisync/ipnihttp"
+	"github.com/signpost-index/signpost/internal/content/facts"
 	"github.com/signpost-index/signpost/store"
 )
 
 const (
 	// maxLanes is the maximum number of lanes (goroutines that apply ads) for a publisher with small entries. Each ad
-	// needs two round trips, one for the ad and one for its entries. At 64 ms per round trip, the limit allows 2,000
-	// ads per second.
+	// needs a round trip for its entries. At 64 ms per round trip, the limit allows 4,000 ads per second.
 	maxLanes = 256
 	// laneBytes limits the total size of the blocks that a session processes concurrently. Dividing it by the estimated
 	// size of an ad's entries block gives the limit on the number of lanes (goroutines that apply ads). The estimate is
@@ -48,9 +48,9 @@ const (
 
 // session is one time slice of work for one publisher.
 //
-//	scanner ──► head ──► walk back ──► pending ads on disk ──► feed
-//	                                                            │
-//	lanes ◄─── one ad each: verify, fetch entries, Put, Commit ◄─┘
+//	scanner ──► head ──► walk back, verify ──► log ──► feed
+//	                                                    │
+//	lanes ◄── one addition each: fetch entries, store ◄─┘
 //
 // The scanner is the session's main goroutine, and the lanes are the goroutines that apply ads. The scanner keeps
 // handling new announces while the lanes work, so a new head never waits for a backlog.
@@ -60,8 +60,7 @@ type session struct {
 	publisher peer.ID
 	st        *statusEntry
 	feed      *feed
-	repair    *repair // nil unless another replica stands in for the publisher
-	follows   bool    // another member reads the chain; see duty.go
+	follows   bool // another member reads the chain; see duty.go
 	// recovered is closed if the store recovers from a failure during the session. Recovery discards writes that were
 	// not durable, so what the session has read may no longer be true.
 	recovered <-chan struct{}
@@ -73,12 +72,8 @@ type session struct {
 	// readsNewAds is set while a walk loads ads that can get an express lane.
 	readsNewAds atomic.Bool
 
-	known map[cid.Cid]bool // ads at which walks stop (see session.loadStopAds); used only by the scanner
-	// skipBackoffBelow is a position in the chain. Unfinished walks that stopped below it resume immediately, without
-	// waiting for their backoff. It is set to 0 when a walk fails to load an ad. Only the scanner goroutine uses it.
-	skipBackoffBelow store.Position
-
-	gaveUp bool // reprocessing has failed; used only by the scanner goroutine
+	// skipsBackoff makes unfinished walks resume immediately, until one of them fails to load an ad. Only the scanner uses it.
+	skipsBackoff bool
 
 	prefetcher *prefetcher    // prefetches ads; used only by the scanner
 	fetches    sync.WaitGroup // prefetches in flight
@@ -108,7 +103,6 @@ type outcome struct {
 	next        time.Time // when the remaining work is due
 	left        bool      // work remains on disk
 	interrupted bool      // some work is due immediately
-	gaveUp      bool      // reprocessing failed, so the publisher's last error must not be cleared
 	unreachable bool      // the publisher could not be reached
 	err         error
 }
@@ -137,7 +131,6 @@ func (i *Ingester) newSession(w *worker, sliceEnded func() bool) *session {
 	s := &session{
 		i: i, w: w, publisher: w.publisher,
 		st:     i.status.Of(w.publisher),
-		known:  make(map[cid.Cid]bool),
 		weight: firstWeight,
 
 		recovered: i.cfg.Store.Recovered(), // must precede all reads of chain state
@@ -146,32 +139,31 @@ func (i *Ingester) newSession(w *worker, sliceEnded func() bool) *session {
 	return s
 }
 
-func (s *session) readBacklog(again bool, after job, limit int) ([]job, error) {
-	if s.i.reader != nil {
-		return s.readLoggedBacklog(again, after, limit)
+// readBacklog implements backlogReader. The backlog is not due while the store accepts no content.
+func (s *session) readBacklog(after facts.Position, limit int) ([]job, error) {
+	if !s.i.cfg.Store.Takes(s.publisher) || s.i.isClosed(s.publisher) {
+		return nil, nil
 	}
-	read := s.i.cfg.Store.Backlog
-	if again {
-		read = s.i.cfg.Store.AgainBacklog
-	}
-	ads, err := read(s.publisher, after.Pos, limit)
+	waiting, err := s.i.reader.Backlog(s.publisher, after, limit)
 	now := time.Now()
-	jobs := make([]job, len(ads))
-	for n, ad := range ads {
-		ad.Trouble = resumeTrouble(ad.Trouble, now, s.longestBackoff())
-		jobs[n].PendingAd = ad
+	jobs := make([]job, len(waiting))
+	for n, ad := range waiting {
+		jobs[n] = job{id: ad.CID, at: ad.Position, entriesLink: ad.Entries, trouble: resumeTrouble(ad.Trouble, now, s.longestBackoff())}
 	}
 	return jobs, err
 }
 
-// readScans returns the unfinished walks, newest first.
-func (s *session) readScans() ([]store.Scan, error) {
-	scans, err := s.i.cfg.Store.Scans(s.publisher)
-	now := time.Now()
-	for n := range scans {
-		scans[n].Trouble = resumeTrouble(scans[n].Trouble, now, s.longestBackoff())
+// unread returns the ads at which walks are to resume, newest first. A log that is being deleted has none.
+func (s *session) unread() ([]store.Waiting, error) {
+	unread, err := s.i.reader.Unread(s.publisher, maxGaps+1)
+	if errors.Is(err, store.ErrLogBusy) {
+		return nil, nil
 	}
-	return scans, err
+	now := time.Now()
+	for n := range unread {
+		unread[n].Trouble = resumeTrouble(unread[n].Trouble, now, s.longestBackoff())
+	}
+	return unread, err
 }
 
 // longestBackoff returns the maximum backoff for an advertisement or a gap; see lane.scheduleRetry.
@@ -232,7 +224,7 @@ func (s *session) run(ctx context.Context) (out outcome) {
 }
 
 func (s *session) outcome(ctx context.Context, err error) outcome {
-	out := outcome{err: err, gaveUp: s.gaveUp}
+	out := outcome{err: err}
 	due := func(at time.Time) {
 		if !out.left || at.Before(out.next) {
 			out.next, out.left = at, true
@@ -247,12 +239,6 @@ func (s *session) outcome(ctx context.Context, err error) outcome {
 		out.err = cause
 	}
 	out.err = cmp.Or(out.err, ferr)
-	if _, err := s.dueRevisit(); err != nil { // applying the last ad may have created a request to reprocess ads
-		out.err = errors.Join(out.err, err)
-	}
-	if rv := s.w.revisit; rv != nil {
-		due(rv.trouble.Next)
-	}
 	if out.err == nil && out.left && s.pub.Load() == nil && !out.next.After(time.Now()) {
 		out.err = ErrUnknownPublisher
 	}
@@ -262,9 +248,9 @@ func (s *session) outcome(ctx context.Context, err error) outcome {
 		for _, sec := range k.sections {
 			due(sec.trouble.Next)
 		}
-	} else if scans, err := s.readScans(); err == nil {
-		for _, sc := range scans {
-			due(sc.Trouble.Next)
+	} else if unread, err := s.unread(); err == nil {
+		for _, ad := range unread {
+			due(ad.Trouble.Next)
 		}
 	}
 	out.interrupted = out.left && !out.next.After(time.Now())
@@ -273,12 +259,8 @@ func (s *session) outcome(ctx context.Context, err error) outcome {
 
 // anythingLeft reports whether any ad remains to be applied, whether or not it is due.
 func (s *session) anythingLeft() bool {
-	for _, again := range []bool{false, true} {
-		if page, err := s.readBacklog(again, job{}, 1); err != nil || len(page) > 0 {
-			return true
-		}
-	}
-	return false
+	page, err := s.readBacklog(facts.Position{}, 1)
+	return err != nil || len(page) > 0
 }
 
 // batchSize returns the number of ads to process in one batch. It is 1 unless entries are small and the publisher
@@ -324,7 +306,7 @@ func (s *session) quotaLanes() int {
 
 // addLanes starts more lanes (goroutines that apply ads) if there is work for them.
 func (s *session) addLanes(ctx context.Context) {
-	if s.pub.Load() == nil || s.repair != nil || s.follows {
+	if s.pub.Load() == nil || s.follows {
 		return
 	}
 	s.mu.Lock()

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"testing"
 
@@ -51,7 +50,7 @@ func TestFullStoreAppliesRemovalsAndUpdatesWithoutRecordingAds(t *testing.T) {
 		n.until("the removal is applied", func() bool { return len(n.found(testMultihashes(t, contextID, 1)[0])) == 0 })
 		wantNewest()
 	}
-	if p := n.store.Progress(c.id()); p.Pending+p.AppliedCount > 0 || len(p.Scans) != 1 {
+	if p := n.store.ProgressSummary(c.id()); p.Pending+p.AppliedCount > 0 || len(p.Scans) != 1 {
 		t.Errorf("got progress %+v, want only one cursor", p)
 	}
 
@@ -59,49 +58,11 @@ func TestFullStoreAppliesRemovalsAndUpdatesWithoutRecordingAds(t *testing.T) {
 		t.Fatal(err)
 	}
 	n.i.diskQuota.SetLimits(store.QuotaLimits{Content: 1 << 30, Chains: 1 << 30, Total: 1 << 30})
-	n.until("the chain is read without another announce", func() bool { return n.store.Progress(c.id()).Mark.Ad == c.head })
+	n.until("the chain is read without another announce", func() bool { return n.store.ProgressSummary(c.id()).Mark.Ad == c.head })
 	n.wantGone(removed)
 	n.wantGone(replaced)
 	n.wantFound(replacement, "replaced")
 	wantNewest()
-}
-
-// A holder has filled a range that ends at a ledger key, as those of a divided copy do. It takes over at an older ad, and is then full.
-func TestSkimmedRemovalKeepsTheNewerContentOfASpan(t *testing.T) {
-	rangesOnly(t, "a log has no ranges")
-	c := newTestChain(t)
-	reused, removed := testMultihashes(t, "reused", 1), testMultihashes(t, "removed", 1)
-	first := c.put("first", testMultihashes(t, "first", 1))
-	removal := c.remove("reused")
-	c.put("reused", reused)
-	top := c.put("removed", removed)
-	c.put("last", testMultihashes(t, "last", 1))
-
-	n := openNode(t, vfs.NewMem(), c)
-	n.know(c)
-	bulk := n.store.Bulk
-	if err := bulk.Hold(c.id(), store.ReadPoint{Ad: c.head, Height: 5}, nil, timeNow()); err != nil {
-		t.Fatal(err)
-	}
-	request := store.FillRequest{Top: store.AdOfKey(bulk.LedgerKey(top)), Stops: []cid.Cid{removal}, Height: 4}
-	if err := errors.Join(bulk.RequestFill(c.id(), request), bulk.FillByCopy(c.id(), request.Top, false)); err != nil {
-		t.Fatal(err)
-	}
-	n.sync(c)
-	n.wantFound(reused, "reused")
-
-	o := store.Takeover{Publisher: c.id(), From: "source", Mark: store.AdRef{Ad: first, Pos: positionStride}, Height: 1}
-	if err := n.store.TakeOver([]store.Takeover{o})[0]; err != nil {
-		t.Fatal(err)
-	}
-	if err := n.store.Freeze(timeNow()); err != nil {
-		t.Fatal(err)
-	}
-	n.i.diskQuota.SetLimits(store.QuotaLimits{Total: 1 << 30})
-	n.notify(c, c.remove("removed"))
-	n.until("the older removal is skimmed", func() bool { return n.i.skimmed().Has(removal) })
-	n.wantGone(removed)
-	n.wantFound(reused, "reused")
 }
 
 func TestSkimResumesAtAGapAfterARestart(t *testing.T) {
@@ -147,34 +108,38 @@ func TestSkimResumesAtAGapAfterARestart(t *testing.T) {
 
 // A store that compacts itself near its quota can be full without being frozen, and accepts the pending content afterwards.
 func TestSkimmedRemovalSupersedesPendingContent(t *testing.T) {
-	rangesOnly(t, "it writes to the store without a walk")
 	c := newTestChain(t)
-	removed := testMultihashes(t, "removed", 1)
-	pending := store.AdRef{Prev: c.put("first", testMultihashes(t, "first", 1))}
+	c.content("first", 1)
 	n := openNode(t, vfs.NewMem(), c)
 	n.know(c)
 	n.sync(c)
-	pending.Ad, pending.Pos = c.put("removed", removed), n.store.Progress(c.id()).Mark.Pos+1
-	removal := c.remove("removed")
-	w, err := n.store.Begin(store.Ad{
-		AdRef: pending, Publisher: c.id(), Provider: c.id(), ContextID: []byte("removed"), Metadata: []byte("m"),
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer w.Abort()
-	if err := w.Put(removed); err != nil {
-		t.Fatal(err)
-	}
+	removed := testMultihashes(t, "removed", 1)
+	pending, entries := c.content("removed", 1)
+	c.withhold(entries)
+	n.notify(c, pending)
+	n.until("the entries are requested", func() bool { return c.timesAsked(entries) > 0 })
+	n.i.Forget(c.id())
+	upload, err := n.store.Reader.Begin(c.id(), pending)
+	succeed(t, err)
+	defer upload.Close()
+	succeed(t, upload.Put(removed))
 
 	n.i.diskQuota.SetLimits(store.QuotaLimits{Content: 1 << 30, Total: 1 << 30})
+	removal := c.remove("removed")
 	n.notify(c, removal)
 	n.until("the removal is skimmed", func() bool { return n.i.skimmed().Has(removal) })
-	_, err = w.Commit(store.Effect{Kind: store.EffectContent, Verdict: store.Applied})
-	if err != nil && !errors.Is(err, store.ErrConflict) {
-		t.Fatal(err)
+	if err := upload.Commit(); !errors.Is(err, store.ErrConflict) && !errors.Is(err, store.ErrNotWanted) {
+		succeed(t, err)
 	}
 	n.wantGone(removed)
+}
+
+// hasSkimmed reports whether the node has skimmed the chain's head and all older ads.
+func (n *testNode) hasSkimmed(c *testChain) bool {
+	saved, ok := n.i.skimmed().Checkpoint(c.id())
+	isUnread := func(s store.Scan) bool { return s.Next == c.head }
+	isFirstHead := slices.ContainsFunc(n.store.ProgressSummary(c.id()).Scans, isUnread) // it is stored as an unfinished walk instead
+	return ok && (saved.Head == c.head || isFirstHead) && len(saved.Unfinished) == 0
 }
 
 // fullHolder returns a holder with a full quota, which has stored the three returned ads.
@@ -194,8 +159,7 @@ func fullHolder(t *testing.T, c *testChain, limits store.QuotaLimits) (n *testNo
 	return n, ads
 }
 
-func TestFullHolderReportsAnAbandonedBranch(t *testing.T) {
-	rangesOnly(t, "a log has no ranges")
+func TestFullHolderFollowsAFork(t *testing.T) {
 	for name, tc := range map[string]struct {
 		skimsOldBranch, isNewChain bool
 		newAds                     int
@@ -213,27 +177,19 @@ func TestFullHolderReportsAnAbandonedBranch(t *testing.T) {
 				n.notify(c, c.put("unrecorded", testMultihashes(t, "unrecorded", 1)))
 				n.until("the old branch is skimmed", func() bool { return n.i.skimmed().Has(c.head) })
 			}
-			abandoned := store.Range{From: ads[0], To: ads[2]}
+			c.head = ads[0]
 			if tc.isNewChain {
-				abandoned.From = cid.Undef
+				c.head = cid.Undef
 			}
-			c.head = abandoned.From
-			var first cid.Cid
 			var newest []byte
 			for i := range tc.newAds {
 				newest = fmt.Append(nil, "version ", i)
-				if ad := c.ad(schema.Advertisement{ContextID: []byte("first"), Metadata: newest}); i == 0 {
-					first = ad
-				}
+				c.ad(schema.Advertisement{ContextID: []byte("first"), Metadata: newest})
 			}
 			n.notify(c, c.head)
-			n.until("the range is reported as abandoned", func() bool {
-				role, _, err := n.store.RoleState(c.id())
-				return err == nil && slices.Contains(slices.Collect(maps.Values(role.Layout.Abandoned)), abandoned)
-			})
-			n.until("the other ads are skimmed", func() bool { return n.i.skimmed().Progress(c.id()).Ads == uint64(tc.newAds-1) })
-			if p := n.store.Progress(c.id()); p.Mark.Ad != first || p.Pending+p.AppliedCount > 0 {
-				t.Errorf("got progress %+v, want only the first ad of the branch to be recorded", p)
+			n.until("the new branch is skimmed", func() bool { return n.hasSkimmed(c) })
+			if p := n.store.ProgressSummary(c.id()); p.Mark.Ad != ads[2] || p.Pending+p.AppliedCount > 0 {
+				t.Errorf("got progress %+v, want no ad of the branch to be recorded", p)
 			}
 			if got := n.found(testMultihashes(t, "first", 1)[0]); len(got) != 1 || !bytes.Equal(got[0].Metadata, newest) {
 				t.Errorf("got %v, want the metadata %q", got, newest)
@@ -241,7 +197,7 @@ func TestFullHolderReportsAnAbandonedBranch(t *testing.T) {
 			n.wantFound(testMultihashes(t, "third", 1), "third")
 
 			n.i.diskQuota.SetLimits(store.QuotaLimits{Content: 1 << 30, Chains: 1 << 30, Total: 1 << 30})
-			n.until("the rest is recorded when there is room", func() bool { return n.store.Progress(c.id()).Mark.Ad == c.head })
+			n.until("the branch is recorded when there is room", func() bool { return n.store.ProgressSummary(c.id()).Mark.Ad == c.head })
 		})
 	}
 }
@@ -251,9 +207,9 @@ func TestForkDoesNotUseTheRoomForRemovals(t *testing.T) {
 	n, ads := fullHolder(t, c, store.QuotaLimits{})
 	c.head = ads[0]
 	n.notify(c, c.remove("first"))
-	n.until("the branch is skimmed", func() bool { return n.i.skimmed().Progress(c.id()).Complete })
+	n.until("the branch is skimmed", func() bool { return n.hasSkimmed(c) })
 	n.wantGone(testMultihashes(t, "first", 1))
-	if p := n.store.Progress(c.id()); p.Mark.Ad != ads[2] || p.Pending+p.AppliedCount > 0 {
+	if p := n.store.ProgressSummary(c.id()); p.Mark.Ad != ads[2] || p.Pending+p.AppliedCount > 0 {
 		t.Errorf("got progress %+v, want no ad of the branch to be recorded", p)
 	}
 }

@@ -14,8 +14,8 @@ package ingest
 //     of arrival, with a head start for announces. If others are waiting, the session starts no more of its backlog
 //     after its time slice. Until their first valid head, publishers have separate slots and rate limits
 //     (attempts.go), because anyone can forge their announces.
-//  3. Within a session, the scanner walks the chain back from the head and records the ads as pending. The feed
-//     (feed.go) hands them to lanes (lane.go), which fetch and apply them concurrently. The number of lanes adapts to
+//  3. Within a session, the scanner walks the chain back from the head and adds the ads to the log. The feed
+//     (feed.go) hands the additions to lanes (lane.go), which store them concurrently. The number of lanes adapts to
 //     the size of the entries and to CPU contention; see session.laneLimit. New ads get express lanes (express.go).
 //  4. A lane needs a CPU slot for CPU-bound work. The next free one goes to the session that has used the least CPU
 //     time, so a publisher gains nothing from having more lanes.
@@ -25,7 +25,7 @@ package ingest
 // Invariants:
 //
 //   - A publisher has at most one worker and one session at a time.
-//   - An ad is recorded in the store as pending before a lane gets it. A session can therefore end at any time,
+//   - An ad is in the log before a lane gets it. A session can therefore end at any time,
 //     and a later session continues from the store.
 //   - At most one lane works on an ad at a time. Ads may complete in any order; the store uses their positions
 //     to produce the same result as applying them in chain order.

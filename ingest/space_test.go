@@ -36,7 +36,7 @@ func TestFullDiskLeavesTheAdPending(t *testing.T) {
 		st, ok, err := n.store.AdState(update)
 		return err == nil && ok && st.Verdict == store.Applied
 	})
-	if p := n.store.Progress(c.id()); !p.Mark.Ad.Defined() || p.Pending != 1 {
+	if p := n.store.ProgressSummary(c.id()); !p.Mark.Ad.Defined() || p.Pending != 1 {
 		t.Errorf("mark %v and %d pending with a full disk, want the removal done and one ad pending", p.Mark, p.Pending)
 	}
 	n.wantGone(mhs)

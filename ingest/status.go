@@ -197,9 +197,8 @@ type statusEntry struct {
 	// noteChange must be called after a change to awaited, ScanHistory or IndexTimes, which are in the indexer's report of its roles.
 	noteChange func()
 
-	mu      sync.Mutex
-	s       SyncStatus
-	revived map[cid.Cid]bool // see wasRevived
+	mu sync.Mutex
+	s  SyncStatus
 	// scanning and processing are the ads that are being scanned and applied. They change with every ad, so they are
 	// converted to strings only on demand; see nameCurrent.
 	scanning, processing cid.Cid

@@ -43,13 +43,6 @@ type syncRequest struct {
 	unchecked bool
 }
 
-// depthLimit limits a walk to a number of ads, counted back from a given ad. The zero value means no limit.
-type depthLimit struct {
-	from  cid.Cid
-	depth int
-	stop  cid.Cid // walks also end before this ad; may be undefined
-}
-
 // merge adds a newer sync request to t. If t then has more than maxNotices announces, merge removes the oldest ones and
 // returns them.
 func (t *syncRequest) merge(newer syncRequest) (over []notice) {

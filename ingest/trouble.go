@@ -40,7 +40,7 @@ func kindOf(err error) errorKind {
 			return kindTransport
 		}
 		return kindBlock
-	case errors.Is(err, errOverBudget), errors.Is(err, errNoPositions),
+	case errors.Is(err, errOverBudget),
 		errors.Is(err, ipnihttp.ErrNotFound), errors.Is(err, ipnihttp.ErrTooLarge),
 		errors.Is(err, schema.ErrHashMismatch), errors.Is(err, schema.ErrMalformed),
 		errors.Is(err, schema.ErrUnsupported), errors.Is(err, schema.ErrTooLarge):

@@ -78,15 +78,6 @@ func (i *Ingester) Unfetched() (u Unfetched) {
 	return u
 }
 
-// FirstAttemptPending reports whether a sync is queued or running for a publisher that has neither served a valid head nor
-// failed to. Signpost's own components use it.
-func (i *Ingester) FirstAttemptPending(publisher peer.ID) bool {
-	i.mu.Lock()
-	defer i.mu.Unlock()
-	w := i.unverified[publisher]
-	return w != nil && w.failures == 0
-}
-
 // isUnverified reports whether the publisher has never served a valid head. In that case, the store has no progress
 // and no address for it.
 func (i *Ingester) isUnverified(publisher peer.ID) bool {

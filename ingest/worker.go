@@ -65,17 +65,13 @@ type worker struct {
 	failures int         // failed attempts while the publisher is unverified
 	evicted  bool        // the worker was stopped to make room for other unverified publishers
 
-	// Also guarded by Ingester.mu; see repair.go.
-	repair             *repair                 // the waiting repair, or nil
-	interrupt          context.CancelCauseFunc // ends the running session; nil if there is none
-	uninterruptedUntil time.Time
+	interrupt context.CancelCauseFunc // ends the running session; nil if there is none; also guarded by Ingester.mu
 
 	// Used only by the worker's goroutine, or by the scanner while a session runs.
 	tries        int           // failed attempts for the current sync request
 	failed       time.Time     // time of the last failed attempt
 	retryAt      time.Time     // time of the retry, unless an announce arrives earlier
-	revisit      *revisit      // progress of the current request to reprocess ads; nil if there is none
-	skim         *skim         // nil unless the disk quota is full and a part of the chain is unread
+	skim         *skim         // nil unless the log may not grow and a part of the chain is unread
 	adLatency    time.Duration // how long the last ad of a walk took to load
 	headWantedAt segment.Time  // the Reset for which the head was last requested, plus one
 	limit        depthLimit    // limits of the last explicit sync; limit.from is cleared when a walk reaches it
@@ -93,8 +89,7 @@ type worker struct {
 	diskWorkDue         time.Time             // when the work on disk is due; a sync request can start a session earlier
 	left                bool                  // work remains on disk
 	unreachableSessions int                   // consecutive sessions that could not reach the publisher
-	pausedUntil         time.Time             // no session starts before this time, because of a quota or rate limit
-	overQuotaUntil      time.Time             // like pausedUntil, but only because of a quota
+	pausedUntil         time.Time             // no session starts before this time, because of a quota
 	hosts               []string              // IP addresses or names of an unverified publisher; see worker.admit
 	hostsOf             []multiaddr.Multiaddr // the addresses from which the field hosts was computed
 	earlyRetries        *rate.Limiter         // limits early retries; see maxEarlyRetries
@@ -126,13 +121,7 @@ func (w *worker) run() {
 	defer w.stop()
 	defer w.stopSkim()
 	for w.ctx.Err() == nil {
-		if w.runRepair() {
-			continue
-		}
 		at, ok := w.due()
-		if !ok {
-			w.dropRevisit()
-		}
 		switch d := time.Until(at); {
 		case !ok && w.exitIfIdle():
 			return
@@ -142,7 +131,6 @@ func (w *worker) run() {
 			w.work()
 		}
 	}
-	w.dropRevisit() // before another worker can start a walk
 	w.stopped()
 }
 
@@ -277,6 +265,13 @@ func (w *worker) requeue(t syncRequest, at time.Time) {
 	w.next, w.hasNext = t, true
 }
 
+// requestHead makes the worker fetch the publisher's head, unless it is going to do that anyway.
+func (w *worker) requestHead() {
+	if _, waiting := w.requestDueAt(); !waiting {
+		w.requeue(syncRequest{asked: time.Now()}, time.Now())
+	}
+}
+
 // waitingAddrs returns the addresses that have been announced since the session started on its current sync request.
 func (w *worker) waitingAddrs() []multiaddr.Multiaddr {
 	w.i.mu.Lock()
@@ -362,7 +357,7 @@ func (w *worker) work() {
 	if w.ctx.Err() != nil {
 		return
 	}
-	if errors.Is(out.err, errRepairWaiting) || errors.Is(out.err, errNotReading) {
+	if errors.Is(out.err, errNotReading) {
 		w.left, w.diskWorkDue = true, time.Now()
 		return
 	}
@@ -370,7 +365,7 @@ func (w *worker) work() {
 	w.left, w.diskWorkDue = out.left, out.next
 	w.noteOutcome(out)
 	w.noteActivity(out, duty)
-	if out.err == nil && !out.left && !out.gaveUp && w.failed.IsZero() {
+	if out.err == nil && !out.left && w.failed.IsZero() {
 		w.clearError()
 		w.overQuota.End()
 		if n := w.contentFailures.End(); n > 0 {
@@ -419,7 +414,7 @@ func (w *worker) noteOutcome(out outcome) {
 		return
 	}
 	if over, ok := errors.AsType[*overAllowance](out.err); ok {
-		w.pausedUntil, w.overQuotaUntil = over.until, over.until
+		w.pausedUntil = over.until
 		level := w.overQuota.Fail(slog.LevelWarn)
 		w.i.log.Log(w.ctx, level, "publisher has used up its quota", "publisher", w.publisher, "in", time.Until(over.until), "err", over)
 		return
@@ -442,7 +437,7 @@ func (w *worker) noteOutcome(out outcome) {
 func (w *worker) exitIfIdle() bool {
 	w.i.mu.Lock()
 	defer w.i.mu.Unlock()
-	if w.hasNext || w.repair != nil {
+	if w.hasNext {
 		return false
 	}
 	delete(w.i.workers, w.publisher)

@@ -6,6 +6,11 @@ import (
 	"maps"
 	"slices"
 	"testing"
+
+	"github.com/ipfs/go-cid"
+
+	"github.com/signpost-index/signpost/internal/content/facts"
+	"github.com/signpost-index/signpost/store/internal/storetest"
 )
 
 // benchAds writes small ads, each with its own context ID. It reports the time, CPU time and disk space per ad.
@@ -67,20 +72,17 @@ func BenchmarkCommit(b *testing.B) {
 	b.ReportAllocs()
 	w := db.writer(0).(*storeWriter)
 	for ad := uint64(0); b.Loop(); ad++ {
-		err := w.begin(ad)
-		if err == nil {
-			_, err = w.w.Commit(Effect{Kind: EffectMetadata, Verdict: Applied})
-			w.prev = w.ref
-		}
-		if err != nil {
+		update := w.advertisement(ad)
+		update.Kind, update.Entries = facts.Update, cid.Undef
+		if err := w.record(update); err != nil {
 			b.Fatal(err)
 		}
 	}
 	b.ReportMetric(float64(b.N)/b.Elapsed().Seconds(), "ads/s")
 }
 
-// BenchmarkTinyAd measures the cost of applying an ad with ten multihashes. With spread=0, ads are applied in order and are never
-// pending. With spread=N, they are first recorded as pending and then committed slightly out of order, as N concurrent ingest workers
+// BenchmarkTinyAd measures the cost of applying an ad with ten multihashes. With spread=0, each ad is recorded in a walk of its
+// own. With spread=N, they are first recorded as a backlog and then committed slightly out of order, as N concurrent ingest workers
 // would commit them.
 func BenchmarkTinyAd(b *testing.B) {
 	for _, spread := range []uint64{0, 2, 16} {
@@ -99,34 +101,24 @@ func benchTinyAds(b *testing.B, spread uint64) {
 			b.Error(err)
 		}
 	}()
-	ref := func(ad uint64) AdRef {
-		r := AdRef{Ad: benchCID(ad), Pos: Position(ad+1) << 32}
-		if ad > 0 {
-			r.Prev = benchCID(ad - 1)
-		}
-		return r
-	}
 	w := s.writer(0).(*storeWriter)
 	var mhs benchMHs
 	b.ReportAllocs()
 	start := cpuSeconds()
 	for n := uint64(0); b.Loop(); n++ {
-		ad := n
+		ad, batch := n, uint64(1)
 		if spread > 0 {
-			if n%chunk == 0 {
-				refs := make([]AdRef, chunk)
-				for i := range refs {
-					refs[i] = ref(n + uint64(i))
-				}
-				if err := s.AddPending(w.publisher, refs); err != nil {
-					b.Fatal(err)
-				}
+			ad, batch = n/spread*spread+(spread-1-n%spread), chunk
+		}
+		if n%batch == 0 {
+			ads := make([]Advertisement, batch)
+			for i := range batch {
+				ads[batch-1-i] = w.advertisement(n + i)
 			}
-			ad = n/spread*spread + (spread - 1 - n%spread)
+			storetest.Must(b, w.record(ads...))
 		}
-		if err := w.writeRef(ad, ref(ad), mhs.from(ad*10, 10)); err != nil {
-			b.Fatal(err)
-		}
+		storetest.Must(b, w.beginRecorded(ad))
+		storetest.Must(b, w.put(mhs.from(ad*10, 10)), w.commit())
 	}
 	if err := s.flush(context.Background()); err != nil {
 		b.Fatal(err)

@@ -72,24 +72,20 @@ func BenchmarkFindDuringIngest(b *testing.B) {
 
 // loadCompacted creates a fully compacted store with the multihashes numbered below n.
 func loadCompacted(b *testing.B, cfg Config, n uint64) {
-	s, err := Open(cfg)
-	storetest.Must(b, err)
-	loader, err := s.Bulk.Loader("bench")
-	storetest.Must(b, err)
+	im, loader := openImport(b, cfg)
 	var mhs benchMHs
 	ps := make([]postings.Posting, duringAd)
 	for first := uint64(0); first < n; first += duringAd {
-		ids, err := loader.Add([]LoadRecord{{
-			Publisher: "publisher", Provider: "provider", ContextID: strconv.AppendUint(nil, first, 10),
-			Metadata: benchMetadata, Multihashes: duringAd,
-		}})
+		ids, err := loader.Add([]LoadRecord{loadRecord(strconv.AppendUint(nil, first, 10), benchMetadata)})
 		storetest.Must(b, err)
 		for i, mh := range mhs.from(first, duringAd) {
 			ps[i] = postings.Posting{Hash: loader.Hash(mh), ID: ids[0]}
 		}
 		storetest.Must(b, loader.Put(ps, nil))
 	}
-	storetest.Must(b, loader.End(), s.Compact(b.Context()), s.Close())
+	storetest.Must(b, loader.End(), im.Close())
+	s := openWith(b, cfg)
+	storetest.Must(b, s.Compact(b.Context()), s.Close())
 }
 
 // growingStore is a store that contains the multihashes numbered below n.

@@ -47,4 +47,4 @@ func rowBytes(s *Store) (sum uint64, byPrefix map[byte]uint64, err error) {
 }
 
 // ledgerPrefixes are the key prefixes of the rows that track ads rather than records.
-var ledgerPrefixes = []byte{rows.PrefixLedger, rows.PrefixAbove, rows.PrefixPending}
+var ledgerPrefixes = rows.LedgerPrefixes

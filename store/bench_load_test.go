@@ -11,14 +11,12 @@ import (
 	"testing"
 	"time"
 
-	"github.com/libp2p/go-libp2p/core/peer"
-
 	"github.com/signpost-index/signpost/store/internal/postings"
 	"github.com/signpost-index/signpost/store/internal/storetest"
 )
 
 // BenchmarkLoad loads LOAD_N (10 million) postings of 100,000 records into an on-disk store with LOAD_MEMORY_MIB (1024) of memory. It
-// runs once with postings sorted by hash, as another store exports them, and once unsorted. If LOAD_DIR is set, the unsorted store is
+// runs once with postings sorted by hash, and once unsorted. If LOAD_DIR is set, the unsorted store is
 // kept there for BenchmarkLookups.
 func BenchmarkLoad(b *testing.B) {
 	n, memory := benchNumber(b, "LOAD_N", 10_000_000), benchNumber(b, "LOAD_MEMORY_MIB", 1024)
@@ -52,14 +50,11 @@ func loadedPrefix(i uint64) uint64 {
 
 func benchLoad(b *testing.B, dir string, n, memory uint64, sorted bool) {
 	written := ioWrittenBytes()
-	s, err := Open(Config{Dir: dir, MemoryBytes: int64(memory)})
-	storetest.Must(b, err)
+	s, l := openImport(b, Config{Dir: dir, MemoryBytes: int64(memory)})
 	start, cpu := time.Now(), processorTime()
-	l, err := s.Bulk.Loader("bench")
-	storetest.Must(b, err)
 	records := make([]LoadRecord, 100_000)
 	for i := range records {
-		records[i] = LoadRecord{Publisher: "publisher", Provider: peer.ID("provider"), ContextID: strconv.AppendInt(nil, int64(i), 10), Metadata: []byte{0x80, 0x12}}
+		records[i] = loadRecord(strconv.AppendInt(nil, int64(i), 10), benchMetadata)
 	}
 	ids, err := l.Add(records)
 	storetest.Must(b, err)

@@ -8,6 +8,8 @@ import (
 	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
 	"github.com/multiformats/go-multihash"
+
+	"github.com/signpost-index/signpost/internal/content/facts"
 )
 
 // benchDB is the database under test: the store or the baseline.
@@ -64,43 +66,44 @@ var benchMetadata = []byte{0x80, 0x12}
 type storeWriter struct {
 	s         *Store
 	publisher peer.ID
-	prev      AdRef
-	ctx       [benchContextBytes]byte
-	w         *AdWriter
-	ref       AdRef
+	head      cid.Cid
+	upload    *Upload
+}
+
+// advertisement returns the addition with a number, as the successor of the preceding result.
+func (w *storeWriter) advertisement(n uint64) Advertisement {
+	ad := Advertisement{CID: benchCID(n), Previous: w.head, Kind: facts.Addition}
+	ad.Body = facts.Body{Provider: w.publisher, Metadata: benchMetadata, Entries: benchCID(1<<40 + n)}
+	for i := range uint64(benchContextBytes / 8) {
+		ad.ContextID = binary.LittleEndian.AppendUint64(ad.ContextID, mix(1<<60+4*n+i))
+	}
+	w.head = ad.CID
+	return ad
+}
+
+// record records advertisements, which must be ordered newest first.
+func (w *storeWriter) record(ads ...Advertisement) error {
+	_, err := w.s.Reader.Record(Walk{Publisher: w.publisher, Ads: ads, FromHead: true})
+	return err
 }
 
 func (w *storeWriter) begin(ad uint64) error {
-	return w.beginRef(ad, AdRef{Ad: benchCID(ad), Prev: w.prev.Ad, Pos: w.prev.Pos + 1})
-}
-
-// writeRef writes and commits the ad that ref identifies.
-func (w *storeWriter) writeRef(ad uint64, ref AdRef, mhs []multihash.Multihash) error {
-	if err := w.beginRef(ad, ref); err != nil {
+	if err := w.record(w.advertisement(ad)); err != nil {
 		return err
 	}
-	if err := w.put(mhs); err != nil {
-		return err
-	}
-	return w.commit()
+	return w.beginRecorded(ad)
 }
 
-func (w *storeWriter) beginRef(ad uint64, ref AdRef) (err error) {
-	for i := range uint64(benchContextBytes / 8) {
-		binary.LittleEndian.PutUint64(w.ctx[8*i:], mix(1<<60+4*ad+i))
-	}
-	w.ref = ref
-	w.w, err = w.s.Begin(Ad{AdRef: w.ref, Publisher: w.publisher, Provider: w.publisher,
-		ContextID: w.ctx[:], Metadata: benchMetadata})
+func (w *storeWriter) beginRecorded(ad uint64) (err error) {
+	w.upload, err = w.s.Reader.Begin(w.publisher, benchCID(ad))
 	return err
 }
 
-func (w *storeWriter) put(mhs []multihash.Multihash) error { return w.w.Put(mhs) }
+func (w *storeWriter) put(mhs []multihash.Multihash) error { return w.upload.Put(mhs) }
 
 func (w *storeWriter) commit() error {
-	_, err := w.w.Commit(Effect{Kind: EffectContent, Verdict: Applied})
-	w.prev = w.ref
-	return err
+	defer w.upload.Close()
+	return w.upload.Commit()
 }
 
 // benchCID returns the CID of the n-th ad.

@@ -22,12 +22,12 @@ func TestCheckpointUnderLoadIsConsistent(t *testing.T) {
 	if race.Enabled {
 		ads = 20
 	}
-	taken := make(chan Position, ads)
+	taken := make(chan uint64, ads)
 	done := make(chan error)
 	go func() {
 		defer close(done)
 		n := 0
-		for pos := range taken {
+		for height := range taken {
 			dir := fmt.Sprintf("copy-%d", n)
 			if n++; n > 4 {
 				continue
@@ -36,7 +36,7 @@ func TestCheckpointUnderLoadIsConsistent(t *testing.T) {
 				done <- err
 				return
 			}
-			if err := checkCopy(cfg, dir, pos, each); err != nil {
+			if err := checkCopy(cfg, dir, height, each); err != nil {
 				done <- fmt.Errorf("%s: %w", dir, err)
 				return
 			}
@@ -49,7 +49,7 @@ func TestCheckpointUnderLoadIsConsistent(t *testing.T) {
 			storetest.Must(t, s.state.TruncateLog(t.Context(), true))
 		}
 		if i%12 == 7 {
-			taken <- c.Last.Pos
+			taken <- i + 1
 		}
 	}
 	close(taken)
@@ -59,18 +59,18 @@ func TestCheckpointUnderLoadIsConsistent(t *testing.T) {
 	}
 }
 
-func checkCopy(cfg Config, dir string, atLeast Position, each uint64) error {
+func checkCopy(cfg Config, dir string, atLeast, each uint64) error {
 	cfg.Dir = dir
 	s, err := Open(cfg)
 	if err != nil {
 		return err
 	}
 	defer s.Close()
-	mark := s.Progress("pub").Mark.Pos
+	mark := markHeight(s, "pub")
 	if mark < atLeast {
 		return fmt.Errorf("mark is %d, %d was committed before", mark, atLeast)
 	}
-	for i := range uint64(mark/10) * each {
+	for i := range mark * each {
 		values, err := s.Find(storetest.MH(i))
 		if err != nil || len(values) != 1 {
 			return fmt.Errorf("multihash %d of an ad at or below mark %d: %v %w", i, mark, values, err)

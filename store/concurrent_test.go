@@ -12,6 +12,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/testutil"
 
+	"github.com/signpost-index/signpost/internal/content/facts"
 	"github.com/signpost-index/signpost/store/internal/storetest"
 )
 
@@ -33,26 +34,22 @@ func TestConcurrentOperations(t *testing.T) {
 			c := storetest.NewChain(id, "shared")
 			for n := range uint64(ads) {
 				ad, e := c.Next(fmt.Sprintf("%d-%d", i, n/4), fmt.Sprint(n)), storetest.Content
-				e.Provider = &ProviderUpdate{Addrs: []string{string(ad.Metadata)}}
+				e.Addrs = []string{string(ad.Metadata)}
 				if n%5 == 4 {
 					ad.ContextID = []byte("shared")
 				}
 				if n%10 == 9 {
-					e.Kind = EffectRemove
+					e.Kind = facts.Removal
 				}
-				for {
-					_, err := tryWrite(s, ad, e, storetest.MHs(uint64(i)<<32|n*10, 10)...)
-					if err == nil {
-						break
-					}
-					if !errors.Is(err, ErrConflict) {
-						t.Error(err)
-						return
-					}
-				}
-				if err := s.AddPending(id, []AdRef{{Ad: storetest.CID(uint64(i)<<40 | n), Prev: ad.Ad, Pos: ad.Pos + 5}}); err != nil {
+				// Another publisher's removal of the shared context supersedes an addition that has been read, but not stored yet.
+				err := tryWrite(s, ad, e, storetest.MHs(uint64(i)<<32|n*10, 10)...)
+				if err != nil && !(errors.Is(err, ErrNotWanted) && string(ad.ContextID) == "shared") {
 					t.Error(err)
+					return
 				}
+			}
+			if err := storetest.Record(layersOf(s), c.Next("pending", "m")); err != nil {
+				t.Error(err)
 			}
 		})
 	}
@@ -76,7 +73,7 @@ func TestConcurrentOperations(t *testing.T) {
 	read(func() error { _, err := s.Providers(); return err })
 	read(func() error {
 		for _, p := range s.Publishers() {
-			if d, a := s.DurableProgress(p), s.Progress(p); d.Mark.Pos > a.Mark.Pos {
+			if d, a := s.DurableProgressSummary(p), s.ProgressSummary(p); d.Mark.Pos > a.Mark.Pos {
 				return fmt.Errorf("durable mark %d above the applied %d", d.Mark.Pos, a.Mark.Pos)
 			}
 		}
@@ -100,13 +97,14 @@ func TestConcurrentOperations(t *testing.T) {
 				t.Fatalf("publisher %d ad %d: found %v, want %s", i, k, got, want)
 			}
 		}
-		if p := s.Progress(publisherID(i)); p.Mark.Pos != 10*ads || p.Pending != 1 {
+		if p := s.ProgressSummary(publisherID(i)); storetest.Height(p.Mark.Ad) != ads || p.Pending != 1 {
 			t.Errorf("publisher %d: %+v", i, p)
 		}
 	}
 	storetest.Must(t, checkInvariants(s))
-	if n := testutil.ToFloat64(s.state.Metrics.Commits.WithLabelValues(Applied.String())); n < publishers*ads {
-		t.Errorf("%v commits counted, want at least %d", n, publishers*ads)
+	const certain = publishers * ads * 9 / 10 // all but the additions to the shared context
+	if n := testutil.ToFloat64(s.state.Metrics.Commits.WithLabelValues(Applied.String())); n < certain {
+		t.Errorf("%v commits counted, want at least %d", n, certain)
 	}
 	if problems, err := testutil.GatherAndLint(reg); err != nil || len(problems) > 0 {
 		t.Errorf("metrics: %v %v", problems, err)
@@ -126,7 +124,7 @@ func TestCloseDuringWork(t *testing.T) {
 		wg.Go(func() {
 			c := storetest.NewChain(publisherID(i), peer.ID("prov"))
 			for n := uint64(0); ; n++ {
-				_, err := tryWrite(s, c.Next("a", "m"), storetest.Content, storetest.MHs(n*100, 100)...)
+				err := tryWrite(s, c.Next("a", "m"), storetest.Content, storetest.MHs(n*100, 100)...)
 				if err == nil {
 					_, err = s.Find(storetest.MH(n))
 				}

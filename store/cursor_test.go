@@ -13,17 +13,13 @@ import (
 
 // putPart begins or resumes an ad, and writes some of its chunks. It starts at the stored cursor, and stops before the chunk whose index is
 // end. It returns the writer and the number of chunks written.
-func putPart(t *testing.T, s *Store, ad Ad, end int) (w *AdWriter, puts int) {
+func putPart(t *testing.T, s *Store, ad storetest.Ad, end int) (w *Upload, puts int) {
 	t.Helper()
-	w, err := s.Begin(ad)
-	storetest.Must(t, err)
-	plan, err := w.Plan(EffectContent, false)
-	storetest.Must(t, err)
+	w = begin(t, s, ad)
 	from := 0
-	if plan.Cursor != nil {
-		if _, err := fmt.Sscan(string(plan.Cursor), &from); err != nil {
-			t.Fatal(err)
-		}
+	if w.Cursor != "" {
+		_, err := fmt.Sscan(w.Cursor, &from)
+		storetest.Must(t, err)
 	}
 	for i := from; i < end; i++ {
 		storetest.Must(t, w.PutTo(storetest.MHs(uint64(i)*100, 10), fmt.Append(nil, i+1)))
@@ -51,9 +47,7 @@ func TestLargeAdResumesFromItsCursor(t *testing.T) {
 	if n != 3 {
 		t.Errorf("%d chunks put again, want chunks 3, 4 and 5", n)
 	}
-	if _, err := w.Commit(storetest.Content); err != nil {
-		t.Fatal(err)
-	}
+	storetest.Must(t, w.Commit())
 	for i := range uint64(6) {
 		for j := range uint64(10) {
 			if got := found(t, s, storetest.MH(i*100+j)); got["a"] != "m" {
@@ -65,42 +59,36 @@ func TestLargeAdResumesFromItsCursor(t *testing.T) {
 		t.Errorf("counts %+v %v, want 60 postings", n, err)
 	}
 	storetest.Must(t, checkInvariants(s))
-	if _, n = putPart(t, s, ad, 2); n != 2 {
-		t.Errorf("%d chunks put of an ad that was committed, want all 2", n)
-	}
 }
 
 func TestCursorIsNotUsedForAnythingElse(t *testing.T) {
-	for name, change := range map[string]func(t *testing.T, s *Store, ad *Ad){
-		"another ad at the position": func(t *testing.T, s *Store, ad *Ad) { ad.Ad = storetest.CID(77) },
-		"another context":            func(t *testing.T, s *Store, ad *Ad) { ad.ContextID = []byte("b") },
-		"the record was removed": func(t *testing.T, s *Store, ad *Ad) {
-			write(t, s, storetest.NewChain("other", "prov").Next("a", ""), storetest.Removal)
+	requeue := func(t *testing.T, s *Store, ad *storetest.Ad, err error) {
+		storetest.Must(t, err, s.Reader.Requeue("pub", ad.CID))
+	}
+	for name, change := range map[string]func(*testing.T, *Store, *storetest.Chain, *storetest.Ad){
+		"another ad of the context": func(_ *testing.T, _ *Store, c *storetest.Chain, ad *storetest.Ad) { *ad = c.Next("a", "m") },
+		"the record was removed": func(t *testing.T, s *Store, c *storetest.Chain, ad *storetest.Ad) {
+			write(t, s, c.Next("a", ""), storetest.Removal)
+			*ad = c.Next("a", "m")
 		},
-		"the provider was removed": func(t *testing.T, s *Store, ad *Ad) {
-			if _, err := s.RemoveProvider("prov"); err != nil {
-				t.Fatal(err)
-			}
+		"the mark has passed": func(t *testing.T, s *Store, _ *storetest.Chain, ad *storetest.Ad) {
+			requeue(t, s, ad, s.SetMark("pub", ad.CID))
 		},
-		"the mark has passed": func(t *testing.T, s *Store, ad *Ad) {
-			storetest.Must(t, s.SetMark("pub", ad.AdRef))
-		},
-		"it was rejected": func(t *testing.T, s *Store, ad *Ad) {
-			write(t, s, *ad, Effect{Verdict: Rejected, Reason: "test"})
+		"it was rejected": func(t *testing.T, s *Store, _ *storetest.Chain, ad *storetest.Ad) {
+			requeue(t, s, ad, errorOf(s.Reader.Reject("pub", ad.CID, "test")))
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := openTest(t, vfs.NewMem())
-			ad := storetest.NewChain("pub", "prov").Next("a", "m")
+			c := storetest.NewChain("pub", "prov")
+			ad := c.Next("a", "m")
 			putPart(t, s, ad, 3)
-			change(t, s, &ad)
+			change(t, s, c, &ad)
 			w, n := putPart(t, s, ad, 4)
 			if n != 4 {
 				t.Errorf("%d chunks put, want all 4", n)
 			}
-			if _, err := w.Commit(storetest.Content); err != nil {
-				t.Fatal(err)
-			}
+			storetest.Must(t, w.Commit())
 			for i := range uint64(4) {
 				if got := found(t, s, storetest.MH(i*100)); got[string(ad.ContextID)] != "m" {
 					t.Errorf("chunk %d: found %v", i, got)
@@ -113,8 +101,7 @@ func TestCursorIsNotUsedForAnythingElse(t *testing.T) {
 
 func TestCursorIsBounded(t *testing.T) {
 	s := openTest(t, vfs.NewMem())
-	w, err := s.Begin(storetest.NewChain("pub", "prov").Next("a", "m"))
-	storetest.Must(t, err)
+	w := begin(t, s, storetest.NewChain("pub", "prov").Next("a", "m"))
 	if err := w.PutTo(storetest.MHs(0, 1), []byte(strings.Repeat("x", MaxCursorBytes+1))); !errors.Is(err, ErrInvalid) {
 		t.Errorf("%v, want ErrInvalid", err)
 	}

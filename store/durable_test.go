@@ -22,24 +22,24 @@ func TestCommitIsDurableAfterSyncNotBefore(t *testing.T) {
 	s := openTest(t, fs)
 	c := storetest.NewChain("pub", "prov")
 	first := c.Next("a", "m1")
-	seq1 := write(t, s, first, storetest.Content, storetest.MH(1))
+	seq1 := writeSeq(t, s, first, storetest.MH(1))
 	storetest.Must(t, s.Sync())
 	second := c.Next("b", "m2")
-	seq2 := write(t, s, second, storetest.Content, storetest.MH(2))
+	seq2 := writeSeq(t, s, second, storetest.MH(2))
 	if d := s.Durable(); d < seq1 || d >= seq2 {
 		t.Errorf("durable %d, want at least %d and below %d", d, seq1, seq2)
 	}
-	if p, d := s.Progress("pub"), s.DurableProgress("pub"); p.Mark != second.AdRef || d.Mark != first.AdRef {
-		t.Errorf("mark %v, durable %v; want %v, %v", p.Mark.Pos, d.Mark.Pos, second.Pos, first.Pos)
+	if p, d := s.ProgressSummary("pub"), s.DurableProgressSummary("pub"); p.Mark.Ad != second.CID || d.Mark.Ad != first.CID {
+		t.Errorf("mark %v, durable %v; want %v, %v", p.Mark.Ad, d.Mark.Ad, second.CID, first.CID)
 	}
-	for ad, want := range map[*Ad]bool{&first: true, &second: false} {
-		if st, ok, err := s.AdState(ad.Ad); err != nil || !ok || st.Durable != want || st.Verdict != Applied || !st.Indexed() {
-			t.Errorf("state of ad at %d: %+v %v %v, want durable %v", ad.Pos, st, ok, err, want)
+	for ad, want := range map[*storetest.Ad]bool{&first: true, &second: false} {
+		if st, ok, err := s.AdState(ad.CID); err != nil || !ok || st.Durable != want || st.Verdict != Applied {
+			t.Errorf("state of ad %s: %+v %v %v, want durable %v", ad.CID, st, ok, err, want)
 		}
 	}
 	after := openTest(t, fs.CrashClone(vfs.CrashCloneCfg{}))
-	if p := after.Progress("pub"); p.Mark != first.AdRef {
-		t.Errorf("mark after power loss %v, want %v", p.Mark, first.AdRef)
+	if p := after.ProgressSummary("pub"); p.Mark.Ad != first.CID {
+		t.Errorf("mark after power loss %v, want %v", p.Mark.Ad, first.CID)
 	}
 	if got := found(t, after, storetest.MH(1)); got["a"] != "m1" {
 		t.Errorf("found %v after power loss", got)
@@ -54,7 +54,7 @@ func TestWaitDurable(t *testing.T) {
 	cfg.SyncBytes = 1 // every commit triggers a background sync
 	s, err := Open(cfg)
 	storetest.Must(t, err)
-	seq := write(t, s, storetest.NewChain("pub", "prov").Next("a", "m"), storetest.Content, storetest.MH(1))
+	seq := writeSeq(t, s, storetest.NewChain("pub", "prov").Next("a", "m"), storetest.MH(1))
 	storetest.Must(t, s.WaitDurable(t.Context(), seq))
 	if s.Durable() < seq {
 		t.Errorf("durable %d after waiting for %d", s.Durable(), seq)
@@ -76,41 +76,40 @@ func TestCloseSyncs(t *testing.T) {
 	fs := vfs.NewCrashableMem()
 	s := openTest(t, fs)
 	ad := storetest.NewChain("pub", "prov").Next("a", "m")
-	seq := write(t, s, ad, storetest.Content, storetest.MH(1))
+	seq := writeSeq(t, s, ad, storetest.MH(1))
 	storetest.Must(t, s.Close())
 	if s.Durable() < seq {
 		t.Errorf("durable %d after Close, want %d", s.Durable(), seq)
 	}
 	after := openTest(t, fs.CrashClone(vfs.CrashCloneCfg{}))
-	if p := after.DurableProgress("pub"); p.Mark != ad.AdRef {
-		t.Errorf("mark %v, want %v", p.Mark, ad.AdRef)
+	if p := after.DurableProgressSummary("pub"); p.Mark.Ad != ad.CID {
+		t.Errorf("mark %v, want %v", p.Mark.Ad, ad.CID)
 	}
 }
 
 func TestClosedStoreRejectsCalls(t *testing.T) {
 	s := openTest(t, vfs.NewMem())
-	w, err := s.Begin(storetest.NewChain("pub", "prov").Next("a", "m"))
-	storetest.Must(t, err)
+	w := begin(t, s, storetest.NewChain("pub", "prov").Next("a", "m"))
 	for range 2 {
 		storetest.Must(t, s.Close())
 	}
 	for name, f := range map[string]func() error{
-		"begin":    func() error { _, err := s.Begin(Ad{}); return err },
+		"begin":    func() error { _, err := s.Reader.Begin("pub", storetest.CID(1)); return err },
 		"put":      func() error { return w.Put(storetest.MHs(0, 1)) },
-		"commit":   func() error { _, err := w.Commit(storetest.Content); return err },
+		"commit":   w.Commit,
 		"find":     func() error { _, err := s.Find(storetest.MH(1)); return err },
 		"freeze":   func() error { return s.Freeze(storetest.Time) },
 		"sync":     s.Sync,
-		"set mark": func() error { return s.SetMark("pub", AdRef{}) },
+		"set mark": func() error { return s.SetMark("pub", storetest.CID(1)) },
 		"state":    func() error { _, _, err := s.AdState(storetest.CID(1)); return err },
 		"stats":    func() error { _, err := s.Stats(); return err },
-		"assign":   func() error { return s.Assign(Assignment{Publisher: "pub"}) },
+		"assign":   func() error { return s.Open([]peer.ID{"pub"}, storetest.Time)[0] },
 	} {
 		if err := f(); !errors.Is(err, ErrClosed) {
 			t.Errorf("%s: %v, want ErrClosed", name, err)
 		}
 	}
-	if p := s.Progress("pub"); p.Mark.Ad.Defined() || s.DiskUsage() != 0 {
+	if p := s.ProgressSummary("pub"); p.Mark.Ad.Defined() || s.DiskUsage() != 0 {
 		t.Error("a closed store answers")
 	}
 }
@@ -138,10 +137,10 @@ func powerLoss(t *testing.T, rng *rand.Rand) {
 	const writers, ads, chunk = 3, 30, 20
 	type claim struct {
 		clone *vfs.MemFS
-		marks [writers]Position
+		marks [writers]uint64
 	}
-	mhs := func(pub int, pos Position) []multihash.Multihash {
-		return storetest.MHs(uint64(pub)<<40|uint64(pos)<<20, chunk)
+	mhs := func(pub int, height uint64) []multihash.Multihash {
+		return storetest.MHs(uint64(pub)<<40|height<<20, chunk)
 	}
 	var (
 		claims []claim
@@ -152,9 +151,9 @@ func powerLoss(t *testing.T, rng *rand.Rand) {
 		wg.Go(func() {
 			id := peer.ID(fmt.Sprintf("pub-%d", pub))
 			c := storetest.NewChain(id, "shared")
-			for range ads {
-				ad := c.Next(fmt.Sprintf("%s-%d", id, c.Last.Pos/30), "m")
-				if _, err := tryWrite(s, ad, storetest.Content, mhs(pub, ad.Pos)...); err != nil {
+			for i := range uint64(ads) {
+				ad := c.Next(fmt.Sprintf("%s-%d", id, i/3), "m")
+				if err := tryWrite(s, ad, storetest.Content, mhs(pub, i+1)...); err != nil {
 					t.Error(err)
 				}
 				ticks <- struct{}{}
@@ -168,7 +167,7 @@ func powerLoss(t *testing.T, rng *rand.Rand) {
 		}
 		var c claim
 		for pub := range writers {
-			c.marks[pub] = s.DurableProgress(peer.ID(fmt.Sprintf("pub-%d", pub))).Mark.Pos
+			c.marks[pub] = storetest.Height(s.DurableProgressSummary(peer.ID(fmt.Sprintf("pub-%d", pub))).Mark.Ad)
 		}
 		c.clone = fs.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: rng.IntN(3) * 50, RNG: rng})
 		claims = append(claims, c)
@@ -179,11 +178,11 @@ func powerLoss(t *testing.T, rng *rand.Rand) {
 		storetest.Must(t, err)
 		storetest.Must(t, checkInvariants(s))
 		for pub := range writers {
-			mark := s.Progress(peer.ID(fmt.Sprintf("pub-%d", pub))).Mark.Pos
+			mark := markHeight(s, peer.ID(fmt.Sprintf("pub-%d", pub)))
 			if mark < c.marks[pub] {
 				t.Errorf("mark %d after power loss, %d was durable", mark, c.marks[pub])
 			}
-			for pos := Position(10); pos <= mark; pos += 10 {
+			for pos := uint64(1); pos <= mark; pos++ {
 				for _, mh := range mhs(pub, pos) {
 					if len(found(t, s, mh)) != 1 {
 						t.Fatalf("mark at %d, but a multihash of the ad at %d is missing", mark, pos)

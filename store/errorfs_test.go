@@ -168,9 +168,9 @@ func runWithErrors(t *testing.T, seed uint64, f *failFrom, steps int) {
 	} else if !errors.Is(err, errorfs.ErrInjected) {
 		fatal("open", err)
 	}
-	ops, durable, number := r.ops, r.durable, r.numberBefore
+	ops, durable := r.ops, r.durable
 	for what, fs := range map[string]vfs.FS{"restart": mem, "power loss": lost} {
-		r.ops, r.durable, r.numberBefore = slices.Clone(ops), durable, number
+		r.ops, r.durable = slices.Clone(ops), durable
 		r.cfg = testConfig(fs)
 		s, err := Open(r.cfg)
 		if err != nil {

@@ -2,6 +2,8 @@ package store
 
 import (
 	"github.com/signpost-index/signpost/store/internal/engine"
+	"github.com/signpost-index/signpost/store/internal/factlog"
+	"github.com/signpost-index/signpost/store/internal/reconcile"
 	"github.com/signpost-index/signpost/store/internal/records"
 	"github.com/signpost-index/signpost/store/internal/rows"
 )
@@ -15,11 +17,15 @@ var (
 	ErrFrozen      = engine.ErrFrozen
 	ErrNoSpace     = engine.ErrNoSpace
 	ErrConflict    = engine.ErrConflict
-	ErrTaken       = engine.ErrTaken
+	ErrQuotaFull   = engine.ErrQuotaFull
 	ErrFull        = rows.ErrFull
 	ErrTooMany     = records.ErrTooMany
 	ErrOldSequence = records.ErrOldSequence
 	ErrKeysGone    = engine.ErrKeysGone
+
+	ErrLogBusy   = factlog.ErrBusy
+	ErrNotOwner  = factlog.ErrNotOwner
+	ErrNotWanted = reconcile.ErrNotWanted
 
 	ErrFailed  = engine.ErrFailed
 	ErrCorrupt = rows.ErrCorrupt

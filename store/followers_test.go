@@ -27,13 +27,10 @@ func scanAndFollow(t *testing.T) {
 	chain := storetest.NewChain("pub", "prov")
 	want := make(map[uint64]bool)
 	put := func(n int) {
-		w, err := s.Begin(chain.Next("a", "m"))
-		storetest.Must(t, err)
+		w := begin(t, s, chain.Next("a", "m"))
 		mhs := storetest.MHs(uint64(n)*5000, 5000)
 		storetest.Must(t, w.Put(mhs))
-		if _, err := w.Commit(Effect{Kind: EffectContent, Verdict: Applied}); err != nil {
-			t.Fatal(err)
-		}
+		storetest.Must(t, w.Commit())
 		for _, mh := range mhs {
 			want[secret.Key(mh)] = true
 		}

@@ -21,17 +21,14 @@ func TestFreezeSkipsOnlyAdsAfterCheckpoint(t *testing.T) {
 // TestClosingSkipsOnlyAdsAfterCheckpoint is like TestFreezeSkipsOnlyAdsAfterCheckpoint, but uses CloseRoles instead of Freeze. CloseRoles
 // stops the store from ingesting new content of the given publishers.
 func TestClosingSkipsOnlyAdsAfterCheckpoint(t *testing.T) {
-	raceSkipped(t, func(s *Store, ids []peer.ID) error {
-		_, err := s.CloseRoles(ids, storetest.Time)
-		return err
-	}, func(s *Store, ids []peer.ID) error { return errors.Join(s.Open(ids, storetest.Time)...) })
+	raceSkipped(t, func(s *Store, ids []peer.ID) error { return s.CloseRoles(ids, storetest.Time) },
+		func(s *Store, ids []peer.ID) error { return errors.Join(s.Open(ids, storetest.Time)...) })
 }
 
 func raceSkipped(t *testing.T, stop, goOn func(*Store, []peer.ID) error) {
 	s := openTest(t, vfs.NewMem())
 	var ids []peer.ID
 	e := storetest.Content
-	e.Provider = &ProviderUpdate{}
 	var chains []*storetest.Chain
 	for i := range 8 {
 		chains = append(chains, storetest.NewChain(publisherID(i), "prov"+publisherID(i)))
@@ -50,16 +47,12 @@ func raceSkipped(t *testing.T, stop, goOn func(*Store, []peer.ID) error) {
 		for _, c := range chains {
 			write(t, s, c.Next("a", "m"), e, storetest.MH(1))
 			wg.Go(func() {
-				for verdict := Applied; verdict == Applied; {
-					ad, done := c.Next("a", "m"), e
-					_, err := tryWrite(s, ad, done, storetest.MHs(2, 1)...)
-					if errors.Is(err, ErrFrozen) {
-						done.Kind, done.Verdict = EffectMetadata, SkippedFrozen
-						_, err = tryWrite(s, ad, done)
-					}
-					verdict = done.Verdict
+				for {
+					err := tryWrite(s, c.Next("a", "m"), e, storetest.MH(2))
 					if err != nil {
-						t.Error(err)
+						if !errors.Is(err, ErrFrozen) {
+							t.Error(err)
+						}
 						return
 					}
 				}
@@ -77,9 +70,8 @@ func raceSkipped(t *testing.T, stop, goOn func(*Store, []peer.ID) error) {
 			}
 		}
 		storetest.Must(t, goOn(s, ids))
-		for _, id := range ids { // give up on the skipped ads, so that the checkpoint advances
-			wish, _, err := s.Revisit(id)
-			storetest.Must(t, err, s.RevisitGivenUp(id, wish.Number))
+		for _, c := range chains { // give up on the skipped ads, so that the checkpoint advances
+			storetest.Must(t, s.SetMark(c.Publisher, c.Head))
 		}
 	}
 }

@@ -2,15 +2,18 @@ package store
 
 import (
 	"flag"
+	"fmt"
 	"log/slog"
 	"os"
 	"testing"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/libp2p/go-libp2p/core/peer"
 	"github.com/multiformats/go-multihash"
 	"go.uber.org/goleak"
 
+	"github.com/signpost-index/signpost/store/internal/open"
 	"github.com/signpost-index/signpost/store/internal/storetest"
 )
 
@@ -53,14 +56,25 @@ func openWith(t testing.TB, cfg Config) *Store {
 	return s
 }
 
-// write, tryWrite, found and checkInvariants adapt the helpers of storetest to a Store.
-func write(t testing.TB, s *Store, ad Ad, e Effect, mhs ...multihash.Multihash) Seq {
-	t.Helper()
-	return storetest.Write(t, s.state, ad, e, mhs...)
+// layersOf, write, tryWrite, begin, found and checkInvariants adapt the helpers of storetest to a Store.
+func layersOf(s *Store) *open.Layers {
+	return &open.Layers{State: s.state, Reader: s.Reader, Chains: s.chainsLayer, Roles: s.rolesLayer}
 }
 
-func tryWrite(s *Store, ad Ad, e Effect, mhs ...multihash.Multihash) (Seq, error) {
-	return storetest.TryWrite(s.state, ad, e, mhs...)
+func write(t testing.TB, s *Store, ad storetest.Ad, e storetest.Effect, mhs ...multihash.Multihash) {
+	t.Helper()
+	storetest.Write(t, layersOf(s), ad, e, mhs...)
+}
+
+func tryWrite(s *Store, ad storetest.Ad, e storetest.Effect, mhs ...multihash.Multihash) error {
+	return storetest.TryWrite(layersOf(s), ad, e, mhs...)
+}
+
+func begin(t testing.TB, s *Store, ad storetest.Ad) *Upload {
+	t.Helper()
+	u, err := storetest.Begin(layersOf(s), ad)
+	storetest.Must(t, err)
+	return u
 }
 
 func found(t testing.TB, s *Store, mh multihash.Multihash) map[string]string {
@@ -69,3 +83,19 @@ func found(t testing.TB, s *Store, mh multihash.Multihash) map[string]string {
 }
 
 func checkInvariants(s *Store) error { return storetest.Sound(s.state) }
+
+// writeSeq writes an addition, and returns the number of a commit that follows it.
+func writeSeq(t testing.TB, s *Store, ad storetest.Ad, mh multihash.Multihash) Seq {
+	t.Helper()
+	write(t, s, ad, storetest.Content, mh)
+	seq, err := s.SetAnnounced(Announced{Publisher: ad.Publisher, Head: ad.CID})
+	storetest.Must(t, err)
+	return seq
+}
+
+// markHeight returns the height of a publisher's checkpoint.
+func markHeight(s *Store, publisher peer.ID) uint64 {
+	return storetest.Height(s.ProgressSummary(publisher).Mark.Ad)
+}
+
+func publisherID(i int) peer.ID { return peer.ID(fmt.Sprintf("publisher-%d", i)) }

@@ -88,15 +88,12 @@ func useMemory(t *testing.T, dir string) {
 	}
 	small := n / 300
 	for put, k := 0, 0; put < n; k++ {
-		w, err := s.Begin(c.Next(fmt.Sprintf("large %d", k), "m"))
-		storetest.Must(t, err)
+		w := begin(t, s, c.Next(fmt.Sprintf("large %d", k), "m"))
 		for range 5 {
 			storetest.Must(t, w.Put(another(mhs)))
 			put += len(mhs)
 		}
-		if _, err := w.Commit(storetest.Content); err != nil {
-			t.Fatal(err)
-		}
+		storetest.Must(t, w.Commit())
 		find(mhs[:200], 1)
 		for i := range small * 5 * len(mhs) / n {
 			write(t, s, c.Next(fmt.Sprintf("small %d %d", k, i), strings.Repeat("metadata", 10)), storetest.Content, another(mhs[:10])...)

@@ -14,7 +14,7 @@ import (
 // checkMetering compares each provider's metering counts with the results of lookups. It looks up the test multihashes numbered below
 // mhs, and the store must contain no others.
 func checkMetering(s *Store, mhs int) error {
-	got, _, err := s.Bulk.Metering(context.Background())
+	got, _, err := s.Metering(context.Background())
 	if err != nil {
 		return err
 	}
@@ -47,12 +47,12 @@ func TestMeteringIgnoresRepeatedAndRemovedMultihashes(t *testing.T) {
 	s := openTest(t, vfs.NewMem())
 	c := storetest.NewChain("publisher", "provider")
 	for _, metadata := range []string{"first", "second", "first"} {
-		storetest.Write(t, s.state, c.Next("updated", metadata), storetest.Content, storetest.MHs(0, 100)...)
+		write(t, s, c.Next("updated", metadata), storetest.Content, storetest.MHs(0, 100)...)
 	}
-	storetest.Write(t, s.state, c.Next("updated", "third"), storetest.Content, storetest.MHs(50, 100)...)
-	storetest.Write(t, s.state, c.Next("removed", "m"), storetest.Content, storetest.MHs(100, 100)...)
-	storetest.Write(t, s.state, c.Next("removed", ""), Effect{Verdict: Applied, Kind: EffectRemove})
-	got, all, err := s.Bulk.Metering(t.Context())
+	write(t, s, c.Next("updated", "third"), storetest.Content, storetest.MHs(50, 100)...)
+	write(t, s, c.Next("removed", "m"), storetest.Content, storetest.MHs(100, 100)...)
+	write(t, s, c.Next("removed", ""), storetest.Removal)
+	got, all, err := s.Metering(t.Context())
 	storetest.Must(t, err)
 	if want := (Count{Multihashes: 150, Slots: 150}); all != 150 || got["provider"] != want {
 		t.Errorf("got %v and a total of %d, want %v and 150", got["provider"], all, want)

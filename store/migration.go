@@ -1,7 +1,6 @@
 package store
 
 import (
-	"cmp"
 	"context"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -22,9 +21,9 @@ type (
 	MigrationResult = convert.Result
 )
 
-// NeedsConversion reports whether Open would convert the store in a directory to segments, which cannot be undone. It changes nothing.
+// NeedsConversion reports whether Open would convert the store in a directory, which cannot be undone. It changes nothing.
 func NeedsConversion(dir string) bool {
-	return Segments && engine.HasFormatBelow(vfs.Default, dir, engine.SegmentsFormat)
+	return engine.IsUnconverted(vfs.Default, dir)
 }
 
 // NameMigrated names the migrated items of a publisher at the given members. After an error, any member can call it again.
@@ -32,18 +31,12 @@ func NameMigrated(ctx context.Context, publisher peer.ID, members []MigratingMem
 	return convert.Name(ctx, publisher, members)
 }
 
-// Adopt is like Inventory.Adopt. If the store has logs, and a.Relayed is set, it also makes the relayed records items of those.
-func (s *Store) Adopt(ctx context.Context, a Adoption) (adopted []peer.ID, err error) {
-	if adopted, err = s.Inventory.Adopt(ctx, a); err != nil || s.Reader == nil || !a.Relayed {
-		return adopted, err
-	}
-	providers, err := s.Inventory.RelayedProviders(ctx, a.Allowed)
-	for _, provider := range providers {
-		publisher, failure := convert.AdoptRelayed(ctx, s.Reader, provider, a)
-		if publisher != "" {
-			adopted = append(adopted, publisher)
-		}
-		err = cmp.Or(err, failure)
-	}
-	return adopted, err
-}
+// The types of an import.
+type (
+	Import     = convert.Import
+	Loader     = convert.Loader
+	LoadRecord = convert.Record
+)
+
+// OpenImport creates or opens a store that is being filled with the data of a storetheindex. A later Open converts it.
+func OpenImport(cfg Config) (*Import, error) { return convert.OpenImport(cfg) }

@@ -18,6 +18,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
+	"github.com/libp2p/go-libp2p/core/peer"
 	"github.com/multiformats/go-multihash"
 	"github.com/prometheus/client_golang/prometheus"
 
@@ -178,14 +179,15 @@ func TestStoreOpensOnAFullDisk(t *testing.T) {
 		}
 		if failed := s.Condition().Failed; failed != nil {
 			failures++
-			if _, err := tryWrite(s, c.Next("refused", "m"), storetest.Metadata); !errors.Is(err, ErrFailed) || !errors.Is(err, syscall.ENOSPC) {
+			err := tryWrite(s, c.Next("refused", "m"), storetest.Metadata)
+			if !errors.Is(err, ErrFailed) || !errors.Is(err, syscall.ENOSPC) {
 				t.Errorf("full at write %d: a change ends with %v", n, err)
 			}
 			disk.fill(1 << 29)
 			awaitRecovery(t, recovered)
 		}
 		disk.fill(1 << 29)
-		c.Last = s.Progress("pub").Mark
+		c.Head = s.ProgressSummary("pub").Mark.Ad
 		write(t, s, c.Next(fmt.Sprint(n), "m"), storetest.Content, storetest.MH(uint64(n)+1))
 		storetest.Must(t, s.Sync(), checkInvariants(s), s.Close())
 		if !hit {
@@ -258,7 +260,7 @@ func TestFullDiskIsAnticipated(t *testing.T) {
 	c := storetest.NewChain("pub", "prov")
 	puts := uint64(0)
 	for err == nil {
-		_, err = tryWrite(s, c.Next("a", "m"), storetest.Content, storetest.MHs(puts<<20, 20000)...)
+		err = tryWrite(s, c.Next("a", "m"), storetest.Content, storetest.MHs(puts<<20, 20000)...)
 		puts++
 	}
 	if !errors.Is(err, ErrNoSpace) {
@@ -282,7 +284,7 @@ func TestFullDiskIsAnticipated(t *testing.T) {
 func (r *runner) afterPowerLoss(t *testing.T, mem *vfs.MemFS, rng *rand.Rand, seed uint64, n int64, what string) {
 	t.Helper()
 	clone := mem.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: rng.IntN(2) * 50, RNG: rng})
-	after := &runner{world: r.world, cfg: testConfig(clone), durable: r.durable, numberBefore: r.numberBefore}
+	after := &runner{world: r.world, cfg: testConfig(clone), durable: r.durable}
 	ops := slices.Clone(r.ops)
 	defer func() { r.ops = ops }()
 	s, err := Open(after.cfg)
@@ -307,14 +309,13 @@ func TestStoreRecoversAfterFailure(t *testing.T) {
 	s, err := Open(cfg)
 	storetest.Must(t, err)
 	c := storetest.NewChain("pub", "prov")
-	kept := write(t, s, c.Next("a", "m"), storetest.Content, storetest.MH(1))
-	storetest.Must(t, s.Assign(Assignment{Publisher: "pub"}), s.Sync())
-	mark := c.Last
-	lost := write(t, s, c.Next("b", "m"), storetest.Content, storetest.MH(2))
+	kept := writeSeq(t, s, c.Next("a", "m"), storetest.MH(1))
+	storetest.Must(t, s.Open([]peer.ID{"pub"}, storetest.Time)[0], s.Sync())
+	mark := c.Head
+	lost := writeSeq(t, s, c.Next("b", "m"), storetest.MH(2))
 	other := storetest.NewChain("other", "prov2")
 	write(t, s, other.Next("x", "m"), storetest.Content, storetest.MH(3)) // the recovery will forget this publisher
-	begun, err := s.Begin(c.Next("c", "m"))
-	storetest.Must(t, err)
+	begun := begin(t, s, c.Next("c", "m"))
 	storetest.Must(t, begun.Put([]multihash.Multihash{storetest.MH(4)}))
 	recovered := s.Recovered()
 	broken.On()
@@ -338,7 +339,7 @@ func TestStoreRecoversAfterFailure(t *testing.T) {
 			t.Errorf("found %v, was not durable", got)
 		}
 	}
-	if p := s.Progress("pub"); p.Mark != mark {
+	if p := s.ProgressSummary("pub"); p.Mark.Ad != mark {
 		t.Errorf("mark %v, want %v", p.Mark, mark)
 	}
 	if pubs := s.Publishers(); len(pubs) != 1 || pubs[0] != "pub" {
@@ -355,14 +356,14 @@ func TestStoreRecoversAfterFailure(t *testing.T) {
 			t.Errorf("%s in the next life: %v, want ErrFailed", what, err)
 		}
 	}
-	if _, err := begun.Commit(storetest.Content); !errors.Is(err, ErrFailed) {
+	if err := begun.Commit(); !errors.Is(err, ErrFailed) {
 		t.Errorf("commit in the next life: %v, want ErrFailed", err)
 	}
 	if err := s.WaitDurable(t.Context(), kept); err != nil {
 		t.Errorf("wait for a commit that was durable: %v", err)
 	}
-	c.Last = mark
-	next := write(t, s, c.Next("b", "m2"), storetest.Content, storetest.MH(2))
+	c.Head = mark
+	next := writeSeq(t, s, c.Next("b", "m2"), storetest.MH(2))
 	if next <= lost || s.Durable() >= next {
 		t.Errorf("commit %d after %d, durable %d", next, lost, s.Durable())
 	}
@@ -465,7 +466,7 @@ func TestStoreThatCannotBeReopenedStaysFailed(t *testing.T) {
 	if err := s.Condition().Failed; !errors.Is(err, ErrFailed) {
 		t.Errorf("condition after two failed attempts: got %v, want ErrFailed", err)
 	}
-	if _, err := tryWrite(s, c.Next("refused", "m"), storetest.Metadata); !errors.Is(err, ErrFailed) {
+	if err := tryWrite(s, c.Next("refused", "m"), storetest.Metadata); !errors.Is(err, ErrFailed) {
 		t.Errorf("write after two failed attempts: got %v, want ErrFailed", err)
 	}
 	if err := s.Sync(); !errors.Is(err, ErrFailed) {
@@ -526,7 +527,7 @@ func TestLookupsWhileTheDiskComesAndGoes(t *testing.T) {
 			}
 		})
 	}
-	durable := Position(0)
+	durable := uint64(0)
 	for round := range 6 {
 		recovered := s.Recovered()
 		for i := range 10 {
@@ -534,32 +535,32 @@ func TestLookupsWhileTheDiskComesAndGoes(t *testing.T) {
 				disk.fill(0)
 			}
 			ad := c.Next("a", "m")
-			seq, err := tryWrite(s, ad, storetest.Content, storetest.MH(uint64(ad.Pos)))
+			err := tryWrite(s, ad, storetest.Content, storetest.MH(storetest.Height(ad.CID)))
 			if err == nil {
-				err = s.WaitDurable(t.Context(), seq)
+				err = s.Sync()
 			}
 			if err != nil {
 				break
 			}
-			durable = ad.Pos
+			durable = storetest.Height(ad.CID)
 		}
 		if err := s.Sync(); err != nil && !errors.Is(err, ErrFailed) {
 			t.Fatal(err)
 		}
-		if _, err := tryWrite(s, c.Next("z", "m"), storetest.Metadata); err == nil {
+		if err := tryWrite(s, storetest.NewChain("other", "prov").Next(fmt.Sprint(round), "m"), storetest.Metadata); err == nil {
 			_ = s.Sync()
 		}
 		disk.fill(1 << 29)
 		awaitRecovery(t, recovered)
-		if mark := s.Progress("pub").Mark; mark.Pos < durable {
-			t.Fatalf("round %d: mark %d, was durable at %d", round, mark.Pos, durable)
+		if mark := markHeight(s, "pub"); mark < durable {
+			t.Fatalf("round %d: mark %d, was durable at %d", round, mark, durable)
 		}
-		c.Last = s.Progress("pub").Mark
+		c.Head = s.ProgressSummary("pub").Mark.Ad
 	}
 	close(stop)
 	finds.Wait()
-	for pos := Position(20); pos <= durable; pos += 10 {
-		if got := found(t, s, storetest.MH(uint64(pos))); len(got) != 1 {
+	for pos := uint64(2); pos <= durable; pos++ {
+		if got := found(t, s, storetest.MH(pos)); len(got) != 1 {
 			t.Errorf("found %v of the ad at %d, durable at %d", got, pos, durable)
 		}
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 	"github.com/multiformats/go-multihash"
 
+	"github.com/signpost-index/signpost/internal/content/facts"
 	"github.com/signpost-index/signpost/internal/testutil/slowtest"
 	"github.com/signpost-index/signpost/store/internal/storetest"
 )
@@ -55,15 +56,15 @@ func TestRelayMatchesMap(t *testing.T) {
 			}
 			delete(model, key)
 		case n < 90:
-			effect := []Effect{storetest.Content, storetest.Metadata, storetest.Removal}[rng.IntN(3)]
-			if s.Frozen() && effect.Kind == EffectContent {
+			effect := []storetest.Effect{storetest.Content, storetest.Metadata, storetest.Removal}[rng.IntN(3)]
+			if s.Frozen() && effect.Kind == facts.Addition {
 				effect = storetest.Removal
 			}
 			var put []multihash.Multihash
-			if effect.Kind == EffectContent {
+			if effect.Kind == facts.Addition {
 				put = storetest.MHs(uint64(rng.IntN(mhs)), 3)
 			}
-			if s.Frozen() && effect.Kind == EffectMetadata {
+			if s.Frozen() && effect.Kind == facts.Update {
 				continue
 			}
 			write(t, s, ads[key.provider].Next(key.ctx, "ad"), effect, put...)

@@ -37,7 +37,7 @@ func (s *Store) MarkWhole() error { return integrity.MarkWhole(s.state) }
 // It returns ErrInUse, ErrOtherSecret, ErrNewerFormat, ErrOldFormat, fs.ErrNotExist if there is no store, or an
 // error from fn or the file system. After an error, the check is inconclusive.
 func CheckDir(ctx context.Context, cfg Config, fn func(Damage) error) error {
-	return integrity.CheckDir(ctx, withSwitch(cfg), fn)
+	return integrity.CheckDir(ctx, cfg, fn)
 }
 
 // Quarantine repairs a damaged store so that it can be opened. The store must not be open. Damaged parts are never
@@ -47,5 +47,5 @@ func CheckDir(ctx context.Context, cfg Config, fn func(Damage) error) error {
 // Quarantine returns the errors of CheckDir, and ErrCorrupt if the format cannot be read. After an error, the call can
 // be retried with a different quarantine directory.
 func Quarantine(ctx context.Context, cfg Config, quarantineDir string) (Quarantined, error) {
-	return integrity.Quarantine(ctx, withSwitch(cfg), quarantineDir)
+	return integrity.Quarantine(ctx, cfg, quarantineDir)
 }

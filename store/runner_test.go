@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -13,12 +14,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/libp2p/go-libp2p/core/peer"
-	"github.com/multiformats/go-multihash"
 
 	"github.com/signpost-index/signpost/internal/testutil/slowtest"
-	"github.com/signpost-index/signpost/store/internal/engine"
-	"github.com/signpost-index/signpost/store/internal/records"
-	"github.com/signpost-index/signpost/store/internal/rows"
 	"github.com/signpost-index/signpost/store/internal/storetest"
 )
 
@@ -27,11 +24,8 @@ type runner struct {
 	*world
 	cfg     Config
 	s       *Store
-	now     *model // the model that r.current has cached
-	certain int    // number of operations that are known to have succeeded
-	// numberBefore is the peer number that the most recently removed provider had before its removal.
-	numberBefore uint32
-	durable      int // number of operations that must survive a crash
+	certain int // number of operations that are known to have succeeded
+	durable int // number of operations that must survive a crash
 }
 
 // canary is a dummy publisher. The runner stores the number of completed operations as this publisher's address, so that after a crash
@@ -53,47 +47,29 @@ func (r *runner) do(op modelOp, run func() error) error {
 func (r *runner) step() error {
 	pub := r.rng.IntN(modelPublishers)
 	switch n := r.rng.IntN(100); {
-	case n < 30:
-		return r.applyOne(pub)
+	case n < 35:
+		return r.store(pub, 1)
 	case n < 45:
-		return r.applySome(pub)
-	case n < 70:
-		r.extend(pub)
-		return nil
+		return r.store(pub, 4)
 	case n < 82:
-		return r.addPending(pub)
-	case n < 83:
-		return r.setMark(pub)
+		return r.walk(pub)
 	case n < 87:
 		return r.sync()
-	case n < 88:
+	case n < 88, n < 92 && r.s.Frozen():
 		return r.freeze()
-	case n < 89:
-		return r.removeProvider()
-	case n < 90:
-		return r.s.Compact(context.Background())
-	case n < 94:
+	case n < 93:
 		return r.current().verify(r.s)
+	case n < 94:
+		return r.s.Compact(context.Background())
 	case n < 96:
 		return r.s.state.Rows.Flush()
-	case n < 99:
-		return r.load(pub)
 	default:
 		return nil
 	}
 }
 
-// current returns the model of all operations so far. It is valid until the next operation.
-func (r *runner) current() *model {
-	if r.now == nil {
-		r.now = r.after(nil)
-	}
-	for _, op := range r.ops[len(r.now.ops):] {
-		r.now.do(op)
-	}
-	r.now.ops = r.ops
-	return r.now
-}
+// current returns the model of all operations so far.
+func (r *runner) current() *model { return r.after(r.ops) }
 
 func (r *runner) sync() error {
 	n := r.certain
@@ -104,191 +80,55 @@ func (r *runner) sync() error {
 	return nil
 }
 
-// applyOne applies an unfinished ad: usually the oldest, and sometimes a slightly newer one.
-func (r *runner) applyOne(pub int) error {
+// walk records up to three further ads of a chain.
+func (r *runner) walk(pub int) error {
+	from := len(r.current().read[pub])
+	var ads []storetest.Ad
+	for i := range 1 + r.rng.IntN(3) {
+		if from+i == len(r.chains[pub]) {
+			r.extend(pub)
+		}
+		ads = append(ads, r.chains[pub][from+i].Ad)
+	}
+	return r.do(modelOp{opRecord, pub, from + len(ads) - 1}, func() error { return storetest.Record(layersOf(r.s), ads...) })
+}
+
+// store starts the uploads of up to n pending additions, and then commits most of them, in random order.
+func (r *runner) store(pub, n int) error {
 	m := r.current()
-	var open []int
-	for i := range r.chains[pub] {
-		if !m.done[pub][i] && len(open) < 8 {
-			open = append(open, i)
+	pending := m.pending(pub)
+	r.rng.Shuffle(len(pending), func(i, j int) { pending[i], pending[j] = pending[j], pending[i] })
+	var uploads []*Upload
+	defer func() {
+		for _, u := range uploads {
+			u.Close()
 		}
-	}
-	if len(open) == 0 {
-		return nil
-	}
-	i := open[0]
-	if r.rng.IntN(2) == 0 {
-		i = open[r.rng.IntN(len(open))]
-	}
-	commit, err := r.begin(pub, i)
-	if err != nil || commit == nil {
-		return err
-	}
-	return commit()
-}
-
-// applySome opens several writers for one publisher, at most one per record, and commits them in random order.
-func (r *runner) applySome(pub int) error {
-	m := r.current()
-	records := make(map[recordKey]bool)
-	var commits []func() error
-	for i, a := range r.chains[pub] {
-		if m.done[pub][i] || records[a.record()] || r.rng.IntN(4) == 0 {
-			continue
+	}()
+	for _, i := range pending[:min(n, len(pending))] {
+		a := r.chains[pub][i]
+		u, err := r.s.Reader.Begin(a.Publisher, a.CID)
+		if m.frozen && errors.Is(err, ErrFrozen) {
+			return nil
 		}
-		records[a.record()] = true
-		commit, err := r.begin(pub, i)
-		if err != nil {
-			return err
+		if err != nil || m.frozen {
+			return cmp.Or(err, errors.New("an upload began while the store was frozen"))
 		}
-		if commit != nil {
-			commits = append(commits, commit)
-		}
-		if len(records) == 4 {
-			break
-		}
-	}
-	r.rng.Shuffle(len(commits), func(i, j int) { commits[i], commits[j] = commits[j], commits[i] })
-	for _, commit := range commits {
-		if err := commit(); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// begin writes the multihashes of an unfinished ad, and returns a function that commits it. The function is nil if the attempt was
-// aborted.
-func (r *runner) begin(pub, i int) (commit func() error, err error) {
-	m := r.current()
-	a := r.chains[pub][i]
-	if r.rng.IntN(20) == 0 {
-		return func() error { return r.pass(pub, i, Rejected) }, nil
-	}
-	if a.kind != EffectRemove && r.rng.IntN(3) == 0 && m.removedAbove(a) && a.xp == nil {
-		return func() error { return r.pass(pub, i, Superseded) }, nil
-	}
-	w, err := r.s.Begin(a.Ad)
-	if err != nil {
-		return nil, err
-	}
-	if err := r.put(w, a, m.frozen); err != nil || (m.frozen && len(a.mhs) > 0) {
-		w.Abort()
-		return nil, err
-	}
-	if r.rng.IntN(8) == 0 {
-		w.Abort()
-		return nil, nil // simulates an ad that is abandoned before its commit
-	}
-	e := Effect{Kind: a.kind, Verdict: Applied, Provider: &ProviderUpdate{Addrs: a.addrs, Extended: a.xp}}
-	return func() error {
-		if r.current().frozen && a.kind == EffectContent {
-			return r.refused(w, e)
-		}
-		return r.do(modelOp{opApply, pub, i, Applied}, func() error { _, err := w.Commit(e); return err })
-	}, nil
-}
-
-// refused checks that committing content fails while the store is frozen.
-func (r *runner) refused(w *AdWriter, e Effect) error {
-	_, err := w.Commit(e)
-	switch {
-	case errors.Is(err, ErrFrozen):
-		return nil
-	case err == nil:
-		return errors.New("content committed while frozen")
-	}
-	return err
-}
-
-func (r *runner) put(w *AdWriter, a *modelAd, frozen bool) error {
-	if len(a.mhs) == 0 {
-		return nil
-	}
-	if r.attempts[a] == nil {
-		r.attempts[a] = make(map[int]bool)
-	}
-	for part := range slices.Chunk(a.mhs, 4) {
-		var mhs []multihash.Multihash
-		for _, i := range part {
-			mhs = append(mhs, storetest.MH(uint64(i)))
-			if !frozen {
-				r.attempts[a][i] = true
+		uploads = append(uploads, u)
+		for part := range slices.Chunk(a.mhs, 4) {
+			if err := u.Put(part); err != nil {
+				return err
 			}
 		}
-		err := w.Put(mhs)
-		if frozen && errors.Is(err, ErrFrozen) {
+	}
+	for k, u := range slices.Backward(uploads) {
+		if r.rng.IntN(8) == 0 {
 			continue
 		}
-		if frozen && err == nil {
-			return errors.New("put while frozen")
-		}
-		if err != nil {
+		if err := r.do(modelOp{opCommit, pub, pending[k]}, u.Commit); err != nil {
 			return err
 		}
 	}
 	return nil
-}
-
-// removedAbove reports whether a newer ad of the same publisher has already removed the ad's record.
-func (m *model) removedAbove(a *modelAd) bool {
-	return slices.ContainsFunc(m.records[a.record()], func(b applied) bool {
-		return b.kind == EffectRemove && b.Publisher == a.Publisher && b.Pos > a.Pos
-	})
-}
-
-func (r *runner) pass(pub, i int, v Verdict) error {
-	w, err := r.s.Begin(r.chains[pub][i].Ad)
-	if err != nil {
-		return err
-	}
-	return r.do(modelOp{opPass, pub, i, v}, func() error { _, err := w.Commit(Effect{Verdict: v, Reason: "for the test"}); return err })
-}
-
-func (r *runner) addPending(pub int) error {
-	n := len(r.chains[pub])
-	if n == 0 {
-		return nil
-	}
-	var refs []AdRef
-	for _, a := range r.chains[pub] {
-		refs = append(refs, a.AdRef)
-	}
-	r.rng.Shuffle(n, func(i, j int) { refs[i], refs[j] = refs[j], refs[i] })
-	return r.do(modelOp{opPending, pub, n - 1, 0}, func() error { return r.s.AddPending(publisherID(pub), refs) })
-}
-
-func (r *runner) setMark(pub int) error {
-	n, mark := len(r.chains[pub]), r.current().mark(pub)
-	if n <= mark {
-		return nil
-	}
-	i := mark + r.rng.IntN(min(n-mark, 5))
-	return r.do(modelOp{opSetMark, pub, i, 0}, func() error { return r.s.SetMark(publisherID(pub), r.chains[pub][i].AdRef) })
-}
-
-// removeProvider removes a random provider. In half of the cases, it also reclaims the provider's records immediately.
-func (r *runner) removeProvider() error {
-	pub := r.rng.IntN(modelPublishers + 1)
-	number, err := r.renumbered(pub)
-	if err != nil {
-		return err
-	}
-	r.numberBefore = number
-	err = r.do(modelOp{kind: opRemoveProvider, pub: pub}, func() error {
-		_, err := r.s.RemoveProvider(providerID(pub))
-		return err
-	})
-	if err != nil || r.rng.IntN(2) == 0 {
-		return err
-	}
-	return records.ReclaimRemoved(context.Background(), r.s.state)
-}
-
-// renumbered returns the peer number that a provider received when it was last removed.
-func (r *runner) renumbered(pub int) (uint32, error) {
-	n, _, err := engine.GetRow(r.s.state.Rows, rows.PeerKey(rows.PrefixRenumbered, providerID(pub)), rows.Decode[rows.Number])
-	return uint32(n), err
 }
 
 func (r *runner) freeze() error {
@@ -302,7 +142,7 @@ func (r *runner) freeze() error {
 // recovered checks a store that was opened after a crash or disk failure. The surviving operations must be a prefix of the log that
 // includes all durable ones. The runner then continues from that prefix.
 func (r *runner) recovered(s *Store) error {
-	r.s, r.now = s, nil
+	r.s = s
 	n := 0
 	if addrs := s.PublisherAddrs(canary); len(addrs) > 0 {
 		n, _ = strconv.Atoi(addrs[0])
@@ -310,24 +150,9 @@ func (r *runner) recovered(s *Store) error {
 	if n < r.durable || n > len(r.ops) {
 		return fmt.Errorf("%d operations survived, %d were durable, %d done", n, r.durable, len(r.ops))
 	}
-	if n < len(r.ops) && r.ops[n].kind == opRemoveProvider {
-		// Removing a provider also makes the store forget which of its records were removed earlier. Lookups do not show this until
-		// older ads arrive. The removal also changes the provider's peer number, so use that to detect whether the operation survived.
-		number, err := r.renumbered(r.ops[n].pub)
-		if err != nil {
+	if !s.Frozen() { // like a caller, repeat a thaw that may have failed after it was durable
+		if err := s.Unfreeze(); err != nil {
 			return err
-		}
-		if number != r.numberBefore {
-			n++
-		}
-	} else if n < len(r.ops) && r.ops[n].kind == opLoadRecord {
-		// Lookups do not show a record until it has multihashes, so read the record to detect whether the operation survived.
-		survived, err := r.hasRecordOf(r.loads[r.ops[n].ad])
-		if err != nil {
-			return err
-		}
-		if survived {
-			n++
 		}
 	}
 	err := r.after(r.ops[:n]).verify(s)
@@ -375,7 +200,6 @@ func TestModelResultIsIndependentOfOrder(t *testing.T) {
 func runModel(t *testing.T, rng *rand.Rand, steps int) {
 	fs := vfs.NewCrashableMem()
 	r := &runner{world: newWorld(rng), cfg: testConfig(fs)}
-	r.cfg.Tuning.MoveRows = 2
 	open := func() {
 		t.Helper()
 		s, err := Open(r.cfg)

@@ -1,24 +1,26 @@
 package store
 
 import (
+	"context"
 	"errors"
 	"sync/atomic"
+
+	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/internal/content/changetrack"
 	"github.com/signpost-index/signpost/internal/content/rejected"
 	"github.com/signpost-index/signpost/internal/content/skimmed"
-	"github.com/signpost-index/signpost/store/internal/apply"
-	"github.com/signpost-index/signpost/store/internal/bridge"
 	"github.com/signpost-index/signpost/store/internal/chains"
+	"github.com/signpost-index/signpost/store/internal/convert"
 	"github.com/signpost-index/signpost/store/internal/engine"
 	"github.com/signpost-index/signpost/store/internal/integrity"
 	"github.com/signpost-index/signpost/store/internal/inventory"
-	"github.com/signpost-index/signpost/store/internal/load"
-	"github.com/signpost-index/signpost/store/internal/merge"
+	"github.com/signpost-index/signpost/store/internal/metering"
 	"github.com/signpost-index/signpost/store/internal/open"
 	"github.com/signpost-index/signpost/store/internal/records"
 	"github.com/signpost-index/signpost/store/internal/roles"
 	"github.com/signpost-index/signpost/store/internal/state"
+	"github.com/signpost-index/signpost/store/internal/transfer"
 )
 
 // Config specifies the location of a store and the resources that it may use.
@@ -26,7 +28,7 @@ type Config = engine.Config
 
 // Store is an open data directory. It is safe for concurrent use. The package documentation lists its methods by subject.
 //
-// It consists of layers that share one state. The methods of the four basic layers are promoted, and the others are reached through
+// It consists of layers that share one state. The methods of the basic layers are promoted, and the others are reached through
 // their fields. All of them stay valid when the store recovers from a disk failure.
 type Store struct {
 	engineLayer
@@ -34,33 +36,23 @@ type Store struct {
 	*chainsLayer
 	*rolesLayer
 
-	Lookups      *Lookups
-	Inventory    Inventory
-	Walks        apply.Walks
-	Reprocessing *Reprocessing
-	Bulk         Bulk
-	Merger       Merger
-	Damage       integrity.Store
-	ChangeLog    *changetrack.Log
-	Rejections   *rejected.Tally
-	Skimmed      *skimmed.Tracker
-	// LastViolation returns the latest violation of an invariant since the store was opened, or nil.
-	LastViolation func() *Violation
+	Reader    *Reader    // writes the publishers' logs
+	Stream    *Stream    // exchanges their entries with other members
+	Copies    *Copies    // copies their items
+	Migration *Migration // names the items of an older format
 
-	// FindFork is set by an indexer, for its ingester. It is nil otherwise.
-	FindFork atomic.Pointer[ForkFinder]
-	// PausesChains is set like FindFork. While it returns true, the ingester only skims the chains of the publishers whose content the
-	// store does not accept, as if the quota were full.
+	Lookups    *Lookups
+	Inventory  Inventory
+	Damage     integrity.Store
+	ChangeLog  *changetrack.Log
+	Rejections *rejected.Tally
+	Skimmed    *skimmed.Tracker
+
+	// PausesChains is set by an indexer, for its ingester, and is nil otherwise. While it returns true, the ingester only skims the chains
+	// of the publishers whose content the store does not accept, as if the quota were full.
 	PausesChains atomic.Pointer[func() bool]
 
-	// These fields are nil unless the store keeps a log of facts for each publisher; see segments.go, pool.go and migration.go.
-	Reader    *Reader
-	Stream    *Stream
-	Copies    *Copies
-	Migration *Migration
-
-	state  *state.State
-	bridge *bridge.Bridge // nil if Reader is
+	state *state.State
 }
 
 // These aliases give the embedded layers distinct names.
@@ -71,47 +63,52 @@ type (
 	rolesLayer   = roles.Store
 )
 
-// Open opens the store in cfg.Dir, creating it if necessary. If Open returns ErrNewerFormat, ErrOldFormat,
-// ErrInUse or ErrCorrupt, the stored content is unchanged, although a lock file may have been created.
-func Open(cfg Config) (*Store, error) {
-	if cfg = withSwitch(cfg); cfg.Segments {
-		return openSegments(cfg)
-	}
-	return OpenUnconverted(cfg)
-}
+// FormatNumber is the format in which Open writes a data directory.
+const FormatNumber = engine.FormatNumber
 
-// OpenUnconverted is like Open, but always uses the released format. It is for an import, which a later Open converts if necessary.
-func OpenUnconverted(cfg Config) (*Store, error) {
-	cfg.Segments = false
-	s, err := open.Store(cfg)
+// Open opens the store in cfg.Dir, creating it if necessary. It converts a store of an older format, which cannot be undone. If Open
+// returns ErrNewerFormat, ErrOldFormat or ErrInUse, the stored content is unchanged, although a lock file may have been created. That also
+// holds for ErrCorrupt, unless a conversion has found the damage.
+func Open(cfg Config) (*Store, error) {
+	layers, err := open.Store(cfg)
 	if err != nil {
 		return nil, err
 	}
-	if err := errors.Join(roles.FetchLacking(s), chains.DropPassedRemovals(s)); err != nil && !errors.Is(err, ErrFailed) {
+	s, reader := layers.State, layers.Reader
+	// A crash may have come between a freeze or a thaw and its report. A store whose disk is full must still open.
+	if err := chains.Refresh(layers.Chains); err != nil && !errors.Is(err, ErrFailed) {
 		return nil, errors.Join(err, s.Close())
 	}
-	return newStore(s), nil
+	return &Store{
+		engineLayer:  s.Store,
+		recordsLayer: records.On(s),
+		chainsLayer:  layers.Chains,
+		rolesLayer:   layers.Roles,
+		Reader:       reader,
+		Stream:       transfer.NewStream(reader),
+		Copies:       transfer.New(reader.Logs),
+		Migration:    convert.NewStore(reader.Logs),
+		Lookups:      records.NewLookups(s),
+		Inventory:    inventory.New(reader),
+		Damage:       integrity.On(s),
+		ChangeLog:    &s.ChangeLog,
+		Rejections:   &s.Rejections,
+		Skimmed:      s.Skimmed,
+		state:        s,
+	}, nil
 }
 
-func newStore(s *state.State) *Store {
-	return &Store{
-		engineLayer:   s.Store,
-		recordsLayer:  records.On(s),
-		chainsLayer:   chains.On(s),
-		rolesLayer:    roles.On(s),
-		Lookups:       records.NewLookups(s),
-		Inventory:     inventory.On(s),
-		Walks:         apply.WalksOn(s),
-		Reprocessing:  chains.ReprocessingOn(s),
-		Bulk:          load.On(s),
-		Merger:        merge.On(s),
-		Damage:        integrity.On(s),
-		ChangeLog:     &s.ChangeLog,
-		Rejections:    &s.Rejections,
-		Skimmed:       s.Skimmed,
-		LastViolation: s.LastViolation,
-		state:         s,
-	}
+// Probe checks that the store and its disk accept writes. It writes, reads and deletes a row, and then syncs the log.
+func (s *Store) Probe() error { return s.state.Probe() }
+
+// Metering estimates the counts of each provider, and the total number of multihashes. It reads all records, and a sample of the postings.
+func (s *Store) Metering(ctx context.Context) (counts map[peer.ID]Count, multihashes uint64, err error) {
+	return metering.On(s.state).Metering(ctx)
+}
+
+// Adopt is the same as Inventory.Adopt.
+func (s *Store) Adopt(ctx context.Context, a Adoption) ([]peer.ID, error) {
+	return s.Inventory.Adopt(ctx, a)
 }
 
 // Close makes all commits durable and closes the store. It waits for calls in progress; later calls return
@@ -119,12 +116,7 @@ func newStore(s *state.State) *Store {
 func (s *Store) Close() error { return s.state.Close() }
 
 // CheckFormat returns ErrNewerFormat or ErrOldFormat if Open does not support the given format number.
-func CheckFormat(number int) error {
-	if number == FormatNumber {
-		return nil
-	}
-	return engine.CheckFormat(number)
-}
+func CheckFormat(number int) error { return engine.CheckFormat(number) }
 
 // SecretID returns a fingerprint that identifies an index secret without revealing it.
 func SecretID(secret []byte) string { return engine.SecretID(secret) }

@@ -1,35 +1,43 @@
 package store
 
 import (
-	"github.com/signpost-index/signpost/store/internal/apply"
+	"github.com/ipfs/go-cid"
+
+	"github.com/signpost-index/signpost/internal/content/facts"
 	"github.com/signpost-index/signpost/store/internal/chains"
 	"github.com/signpost-index/signpost/store/internal/engine"
 	"github.com/signpost-index/signpost/store/internal/integrity"
+	"github.com/signpost-index/signpost/store/internal/inventory"
+	"github.com/signpost-index/signpost/store/internal/metering"
+	"github.com/signpost-index/signpost/store/internal/postings"
+	"github.com/signpost-index/signpost/store/internal/reconcile"
 	"github.com/signpost-index/signpost/store/internal/records"
 	"github.com/signpost-index/signpost/store/internal/roles"
 	"github.com/signpost-index/signpost/store/internal/rows"
 )
 
-// Types for applying an advertisement (ad).
+// Types for applying advertisements (ads).
 type (
-	Position       = rows.Position
-	AdRef          = rows.AdRef
-	Ad             = records.Ad
-	AdWriter       = apply.AdWriter
-	Plan           = apply.Plan
-	Effect         = records.Effect
-	EffectKind     = records.EffectKind
-	ProviderUpdate = records.ProviderUpdate
-	Verdict        = rows.Verdict
-	Seq            = engine.Seq
+	Reader        = reconcile.Reader
+	Advertisement = reconcile.Advertisement
+	Walk          = reconcile.Walk
+	Waiting       = reconcile.Waiting
+	Upload        = reconcile.Upload
+	Verdict       = rows.Verdict
+	Seq           = engine.Seq
 )
 
-const (
-	EffectNone     = records.EffectNone
-	EffectContent  = records.EffectContent
-	EffectMetadata = records.EffectMetadata
-	EffectRemove   = records.EffectRemove
+// VerdictOf returns the verdict by which the APIs and the metrics know an outcome.
+func VerdictOf(outcome facts.Outcome) Verdict { return reconcile.VerdictOf(outcome) }
 
+// ImportedReason is the reason in the outcome of an advertisement that storetheindex had applied before an import.
+const ImportedReason = rows.ImportedReason
+
+// IsPlaceholder reports whether a checkpoint stands for an unknown position, instead of a real advertisement.
+func IsPlaceholder(mark cid.Cid) bool { return rows.IsPlaceholder(mark) }
+
+// The verdicts.
+const (
 	Pending       = rows.Pending
 	Applied       = rows.Applied
 	Superseded    = rows.Superseded
@@ -40,25 +48,32 @@ const (
 
 // Types returned by lookups and by the provider registry.
 type (
-	Value = records.Value
+	Lookups = records.Lookups
+	Value   = records.Value
+	Popular = records.Popular
+	Group   = records.Group
+	Ref     = records.Ref
+	Hash    = postings.Hash
+	Posting = postings.Posting
 	// Provider is an entry in the provider registry.
 	Provider         = records.Provider
-	ProviderView     = records.ProviderView
 	ExtendedSet      = rows.ExtendedSet
 	ExtendedProvider = rows.ExtendedProvider
 	ContextualSet    = records.ContextualSet
 )
 
+// Fingerprint returns a short hash of b, as in a Ref. It is valid only within this process.
+func Fingerprint(b []byte) uint32 { return records.Fingerprint(b) }
+
 // Types that track the progress of a publisher's chain.
 type (
+	Position       = rows.Position
+	AdRef          = rows.AdRef
 	Progress       = chains.Progress
-	PendingAd      = rows.PendingAd
-	Scan           = rows.Scan
+	Scan           = chains.Scan
 	AdState        = chains.AdState
 	Trouble        = rows.Trouble
-	Place          = rows.Place
-	ChainID        = rows.ChainID
-	Revisit        = rows.Revisit
+	Revisit        = chains.Revisit
 	Announced      = rows.Announced
 	PublisherState = rows.PublisherState
 	Phase          = rows.Phase
@@ -71,14 +86,14 @@ const (
 	PhaseReturning = rows.PhaseReturning
 )
 
-// Types that describe the store's role for each publisher: owner, or holder (former owner).
+// Types that describe the store's role for each publisher: owner, or holder.
 type (
 	Role       = rows.Role
 	Assignment = roles.Assignment
 	RoleState  = roles.RoleState
-	Range      = rows.Range
 	Stand      = rows.Stand
-	Closed     = roles.Closed
+	Inventory  = inventory.Store
+	Adoption   = inventory.Adoption
 	Takeover   = roles.Takeover
 	PutCount   = roles.PutCount
 )
@@ -93,18 +108,23 @@ type (
 	Condition   = engine.Condition
 	Counts      = engine.Counts
 	Stats       = records.Stats
+	Count       = metering.Count
+	Quota       = engine.Quota
+	QuotaLimits = engine.QuotaLimits
+	Loss        = integrity.Loss
+	Span        = postings.Span
+	ScrubCursor = integrity.ScrubCursor
 	Damage      = integrity.Damage
 	Quarantined = integrity.Quarantined
 )
 
 // Limits and defaults.
 const (
-	MaxPosition           = rows.MaxPosition
 	MaxContextIDBytes     = rows.MaxContextIDBytes
 	MaxMetadataBytes      = rows.MaxMetadataBytes
 	MaxMultihashBytes     = rows.MaxMultihashBytes
+	MaxFew                = records.MaxFew
 	MaxCursorBytes        = rows.MaxCursorBytes
-	MaxRevisitAds         = rows.MaxRevisitAds
 	MaxAnnounced          = chains.MaxAnnounced
 	MaxAnnouncedAddrs     = chains.MaxAnnouncedAddrs
 	MaxAnnouncedAddrBytes = chains.MaxAnnouncedAddrBytes

@@ -13,7 +13,6 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/internal/testutil/slowtest"
-	"github.com/signpost-index/signpost/store/internal/records"
 	"github.com/signpost-index/signpost/store/internal/storetest"
 )
 
@@ -48,12 +47,12 @@ func countWork(t *testing.T, unrelatedAds uint64) map[string]readCounts {
 	}))
 	s := openTest(t, fs)
 	const entriesPerAd = 20
-	content := storetest.Updating(storetest.Content, records.ProviderUpdate{Addrs: []string{"/a"}})
+	content := storetest.Content.At("/a")
 	fill := func(id peer.ID, ads uint64) *storetest.Chain {
 		c := storetest.NewChain(id, id)
 		storetest.Must(t, s.Open([]peer.ID{id}, storetest.Time)...)
 		for n := range ads {
-			storetest.Write(t, s.state, c.Next(fmt.Sprint(n), "m"), content, storetest.MHs(n*entriesPerAd, entriesPerAd)...)
+			write(t, s, c.Next(fmt.Sprint(n), "m"), content, storetest.MHs(n*entriesPerAd, entriesPerAd)...)
 		}
 		return c
 	}
@@ -77,27 +76,23 @@ func countWork(t *testing.T, unrelatedAds uint64) map[string]readCounts {
 		work[name] = readCounts{rows: after.rows - before.rows, pages: after.pages - before.pages}
 		before = after
 	}
-	api, all := s, func(peer.ID) bool { return true }
-	isReleased := func(id peer.ID) bool { return id == "released" }
+	all := func(peer.ID) bool { return true }
 
 	count("look up", errorOf(s.Find(storetest.MH(1))))
-	count("add", errorOf(storetest.TryWrite(s.state, long.Next("new", "m"), content, storetest.MH(1))))
-	count("update", errorOf(storetest.TryWrite(s.state, long.Next("1", "other"), storetest.Metadata)))
-	count("remove", errorOf(storetest.TryWrite(s.state, long.Next("2", ""), storetest.Removal)))
+	count("add", tryWrite(s, long.Next("new", "m"), content, storetest.MH(1)))
+	count("update", tryWrite(s, long.Next("1", "other"), storetest.Metadata))
+	count("remove", tryWrite(s, long.Next("2", ""), storetest.Removal))
 	count("list the providers", errorOf(s.Providers()), errorOf(s.ProvidersByPublisher()))
 	count("report the counts", errorOf(s.Counts()))
-	count("report the roles", lastErrorOf(s.RoleStates("")))
-	count("report unassigned content", errorOf(api.Inventory.Unassigned(t.Context(), all)))
-	count("summarize a chain", lastErrorOf(api.Merger.Summary("long")))
-	count("offer a copy", lastErrorOf(api.Bulk.PartTo("long", long.Last.Ad, long.Last.Ad, false)))
+	count("report the roles", errorOf(s.RoleStates()))
+	count("report unassigned content", errorOf(s.Inventory.Unassigned(t.Context(), all)))
 	count("freeze", s.Freeze(storetest.Time))
-	count("hand off", errorOf(s.CloseRoles([]peer.ID{"long"}, storetest.Time)))
-	count("check a release", errorOf(s.ServedOnlyBy(t.Context(), "released", isReleased)))
-	count("release", errorOf(s.Release("released", []peer.ID{"released"}, isReleased)))
+	count("hand off", s.CloseRoles([]peer.ID{"long"}, storetest.Time))
+	count("release", errorOf(s.Release("released")))
 	count("remove a provider", errorOf(s.RemoveProvider("removed")))
 
 	// These prove that the test would notice a scan.
-	count("scan the records", errorOf(s.ServedOnlyBy(t.Context(), "long", all)))
+	count("scan the records", lastErrorOf(s.Metering(t.Context())))
 	count("scan the postings", s.ScanKeysFrom(0, func(uint64) bool { return true }))
 	return work
 }

@@ -15,6 +15,7 @@ import (
 
 	"github.com/signpost-index/signpost/internal/base/userinput"
 	"github.com/signpost-index/signpost/internal/cluster/fetch"
+	"github.com/signpost-index/signpost/internal/cluster/roleops"
 )
 
 // maxAnswer limits the size of a response. The list of assignments needs about 150 bytes per publisher.
@@ -148,13 +149,6 @@ func (c *Client) Skip(ctx context.Context, publisher peer.ID, ad cid.Cid, reason
 		url.Values{"publisher": {publisher.String()}, "reason": {reason}}, nil, nil)
 }
 
-// SkipAcceptingLoss is like Skip, but skips a gap even if another replica cannot be merged first. The indexer may then permanently lack
-// additions and removals that are older than the gap.
-func (c *Client) SkipAcceptingLoss(ctx context.Context, publisher peer.ID, ad cid.Cid, reason string) error {
-	return c.call(ctx, http.MethodPost, adsPath+ad.String()+"/skip",
-		url.Values{"publisher": {publisher.String()}, "reason": {reason}, "accept-loss": {"true"}}, nil, nil)
-}
-
 func (c *Client) Policy(ctx context.Context) (Policy, error) {
 	return getJSON[Policy](ctx, c, PolicyPath)
 }
@@ -247,11 +241,11 @@ func notFoundAsUnsupported(err error) error {
 	return err
 }
 
-// askBatch sends a request about n publishers. It fails unless the response has exactly n results.
-func askBatch[Out any](ctx context.Context, c *Client, path string, body any, n int) (out []Out, err error) {
-	err = notFoundAsUnsupported(c.call(ctx, http.MethodPost, path, nil, body, &out))
-	if err == nil && len(out) != n {
-		err = fmt.Errorf("%w: the response has results for %d publishers, want %d", ErrUnavailable, len(out), n)
+// askBatch sends a batch of requests. It fails unless the response has an outcome for each.
+func askBatch[T any](ctx context.Context, c *Client, path string, batch []T) (out []Outcome, err error) {
+	err = notFoundAsUnsupported(c.call(ctx, http.MethodPost, path, nil, batch, &out))
+	if err == nil && len(out) != len(batch) {
+		err = fmt.Errorf("%w: the response has results for %d publishers, want %d", ErrUnavailable, len(out), len(batch))
 	}
 	return out, err
 }
@@ -279,39 +273,47 @@ func (c *Client) CoverageSince(ctx context.Context, cursor string) (Coverage, er
 	return coverageReport.get(ctx, c, cursor, &c.unfinishedCoverage)
 }
 
-// Close implements [RoleKeeper].
-//
-// This is an implementation detail of Signpost.
-func (c *Client) Close(ctx context.Context, publishers []peer.ID) ([]Offer, error) {
-	return askBatch[Offer](ctx, c, closePath, publishers, len(publishers))
-}
-
-// TakeOver implements [RoleKeeper].
-//
-// This is an implementation detail of Signpost.
-func (c *Client) TakeOver(ctx context.Context, t TakeOver) ([]Outcome, error) {
-	return askBatch[Outcome](ctx, c, takeOverPath, t, len(t.Offers))
-}
-
 // Open implements [RoleKeeper].
 //
 // This is an implementation detail of Signpost.
 func (c *Client) Open(ctx context.Context, publishers []peer.ID) ([]Outcome, error) {
-	return askBatch[Outcome](ctx, c, openPath, publishers, len(publishers))
+	return askBatch(ctx, c, openPath, publishers)
 }
 
-// Backfill implements [RoleKeeper].
+// SetOrders implements [RoleKeeper].
 //
 // This is an implementation detail of Signpost.
-func (c *Client) Backfill(ctx context.Context, publishers []peer.ID) ([]Outcome, error) {
-	return askBatch[Outcome](ctx, c, backfillPath, publishers, len(publishers))
+func (c *Client) SetOrders(ctx context.Context, orders []roleops.Order) error {
+	return notFoundAsUnsupported(c.sendCommand(ctx, http.MethodPut, roleops.OrdersPath, emptyIfNil(orders)))
+}
+
+// AnnounceRelease implements [RoleKeeper].
+//
+// This is an implementation detail of Signpost.
+func (c *Client) AnnounceRelease(ctx context.Context, publishers []peer.ID) ([]Outcome, error) {
+	return askBatch(ctx, c, roleops.ReleasingPath, publishers)
 }
 
 // Release implements [RoleKeeper].
 //
 // This is an implementation detail of Signpost.
 func (c *Client) Release(ctx context.Context, publishers []peer.ID) ([]Outcome, error) {
-	return askBatch[Outcome](ctx, c, releasePath, publishers, len(publishers))
+	return askBatch(ctx, c, releasePath, publishers)
+}
+
+// Forget implements [RoleKeeper].
+//
+// This is an implementation detail of Signpost.
+func (c *Client) Forget(ctx context.Context, requests []roleops.Forget) ([]Outcome, error) {
+	return askBatch(ctx, c, roleops.ForgetPath, requests)
+}
+
+// UseOwnShare implements [RoleKeeper].
+//
+// This is an implementation detail of Signpost.
+func (c *Client) UseOwnShare(ctx context.Context, own []peer.ID) (closed []Outcome, err error) {
+	err = c.call(ctx, http.MethodPost, roleops.OwnSharePath, nil, own, &closed)
+	return closed, notFoundAsUnsupported(err)
 }
 
 // Coverage implements [RoleKeeper].

@@ -159,20 +159,12 @@ func NewHandler(ix Indexer, cfg HandlerConfig) http.Handler {
 			http.MethodPut: putEndpoint(readBody, k.SetPoolMap),
 		}))
 		mux.HandleFunc(poolMapPatchPath, h.serve(methods{http.MethodPut: patchPoolMap(k)}))
-		mux.HandleFunc(closePath, h.serve(methods{http.MethodPost: batchEndpoint(checkBatch[peer.ID], k.Close)}))
-		mux.HandleFunc(takeOverPath, h.serve(methods{http.MethodPost: batchEndpoint(checkTakeOver, k.TakeOver)}))
-		mux.HandleFunc(openPath, h.serve(methods{http.MethodPost: batchEndpoint(checkBatch[peer.ID], k.Open)}))
-		mux.HandleFunc(backfillPath, h.serve(methods{http.MethodPost: batchEndpoint(checkBatch[peer.ID], k.Backfill)}))
-		mux.HandleFunc(releasePath, h.serve(methods{http.MethodPost: batchEndpoint(checkBatch[peer.ID], k.Release)}))
-		if r, ok := k.(RangeKeeper); ok {
-			mux.HandleFunc(roleops.ReleasingPath, h.serve(methods{http.MethodPost: batchEndpoint(checkBatch[peer.ID], r.AnnounceRelease)}))
-			mux.HandleFunc(roleops.FillPath, h.serve(methods{http.MethodPost: batchEndpoint(checkBatch[roleops.Fill], r.Fill)}))
-			mux.HandleFunc(roleops.ForgetPath, h.serve(methods{http.MethodPost: batchEndpoint(checkBatch[roleops.Forget], r.Forget)}))
-			mux.HandleFunc(roleops.MeasurePath, h.serve(methods{http.MethodPost: measureEndpoint(r)}))
-			mux.HandleFunc(roleops.OrdersPath, h.serve(methods{http.MethodPut: ordersEndpoint(r)}))
-			mux.HandleFunc(roleops.OwnSharePath, h.serve(methods{http.MethodPost: batchEndpoint(checkBatch[peer.ID], r.UseOwnShare)}))
-			mux.HandleFunc(roleops.ReclaimPath, h.serve(methods{http.MethodPost: batchEndpoint(checkBatch[roleops.Reclaim], r.Reclaim)}))
-		}
+		mux.HandleFunc(openPath, h.serve(methods{http.MethodPost: batchEndpoint(k.Open)}))
+		mux.HandleFunc(roleops.OrdersPath, h.serve(methods{http.MethodPut: ordersEndpoint(k)}))
+		mux.HandleFunc(roleops.ReleasingPath, h.serve(methods{http.MethodPost: batchEndpoint(k.AnnounceRelease)}))
+		mux.HandleFunc(releasePath, h.serve(methods{http.MethodPost: batchEndpoint(k.Release)}))
+		mux.HandleFunc(roleops.ForgetPath, h.serve(methods{http.MethodPost: batchEndpoint(k.Forget)}))
+		mux.HandleFunc(roleops.OwnSharePath, h.serve(methods{http.MethodPost: batchEndpoint(k.UseOwnShare)}))
 	}
 	if cfg.PoolState != nil {
 		mux.Handle(PoolStatePath, cfg.PoolState)

@@ -1,10 +1,8 @@
 package admin
 
 import (
-	"cmp"
 	"context"
 	"net/http"
-	"strconv"
 	"strings"
 	"time"
 
@@ -36,14 +34,8 @@ type IngestOperator interface {
 	Requeue(ctx context.Context, ad cid.Cid) error
 	// Skip tells the indexer to give up on an advertisement, and to record the reason. The advertisement must be
 	// pending, or must be the one at which a missing section of the chain (a gap) starts. Otherwise Skip returns
-	// ErrNotFound. A member of a pool merges the other replicas before it skips a gap. It returns ErrBusy while that is
-	// running, and if it fails; see Client.SkipAcceptingLoss.
+	// ErrNotFound. In a pool, Skip affects all replicas.
 	Skip(ctx context.Context, publisher peer.ID, ad cid.Cid, reason string) error
-}
-
-// lossAccepter is implemented by an IngestOperator whose Skip can refuse to lose content.
-type lossAccepter interface {
-	SkipAcceptingLoss(ctx context.Context, publisher peer.ID, ad cid.Cid, reason string) error
 }
 
 // Progress is the response to GET /signpost/v1/progress/{publisher}. CIDs are strings, which are empty if undefined.
@@ -110,13 +102,6 @@ func adAction(r *http.Request, op IngestOperator) error {
 		reason := query.Get("reason")
 		if reason == "" || len(reason) > maxReason {
 			return kindError{ErrBadRequest, "specify a reason of at most 500 bytes: ?reason=<text>"}
-		}
-		acceptLoss, err := strconv.ParseBool(cmp.Or(query.Get("accept-loss"), "false"))
-		if err != nil {
-			return kindError{ErrBadRequest, "accept-loss: want true or false"}
-		}
-		if accepter, ok := op.(lossAccepter); ok && acceptLoss {
-			return accepter.SkipAcceptingLoss(r.Context(), publisher, ad, reason)
 		}
 		return op.Skip(r.Context(), publisher, ad, reason)
 	}

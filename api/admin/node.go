@@ -29,7 +29,7 @@ type Node interface {
 	// Node returns the indexer's load and disk usage, and whether and why it is frozen.
 	Node(ctx context.Context) (NodeStatus, error)
 	// Unfreeze tells the indexer to resume ingestion, and to fetch the content that it skipped while frozen. Publishers
-	// that it has given up with RoleKeeper.Close are excluded. Unfreeze is idempotent. It returns ErrDiskFull if the
+	// of which it is only a holder are excluded. Unfreeze is idempotent. It returns ErrDiskFull if the
 	// indexer would freeze again immediately, and ErrHeld during a maintenance hold (see Hold).
 	Unfreeze(ctx context.Context) error
 	// Hold starts a maintenance hold: it freezes the indexer for the duration d, at most MaxHold. Neither a request nor
@@ -75,9 +75,6 @@ type NodeStatus struct {
 	Unwritable bool `json:",omitzero"`
 	// Damaged is true if the store is known to have damage that is not repaired yet.
 	Damaged bool `json:",omitzero"`
-	// Compares is true if the indexer compares the ads that it has given up with other members; see PublisherRole.GivenUp.
-	// That requires an index secret.
-	Compares bool `json:",omitzero"`
 	// PoolMapVersion is the version of the PoolMap that the indexer stores, or 0 if it has none.
 	PoolMapVersion uint64 `json:",omitzero"`
 	// Replicas is the pool's number of replicas. It is 0 if the pool is not replicated, or while the indexer is
@@ -139,7 +136,7 @@ type NodeStatus struct {
 	ReindexPassedOver int     `json:",omitzero"`
 	// Copies lists the running transfers to and from other indexers.
 	Copies []Copy `json:",omitempty"`
-	// Finished is set only in a pool that has segments. This is an implementation detail of Signpost.
+	// Finished is set only in a pool. This is an implementation detail of Signpost.
 	Finished Transfers `json:",omitzero"`
 	// Following describes the upstream indexes whose publishers the indexer also ingests (--follow).
 	Following []Followed `json:",omitempty"`
@@ -167,7 +164,7 @@ type Rules struct {
 	AnyPublisher bool `json:",omitzero"`
 	// Denylist is the SHA-256 of the denylist in hexadecimal, or empty if there is none.
 	Denylist string `json:",omitempty"`
-	// Reading is set only in a pool that has segments. This is an implementation detail of Signpost.
+	// Reading is set only in a pool. This is an implementation detail of Signpost.
 	Reading Reading `json:",omitzero"`
 }
 
@@ -191,7 +188,7 @@ type Copy struct {
 	Multihashes          uint64    // number of multihashes copied after the time in Since
 	MultihashesPerSecond float64
 	SecondsLeft          float64 `json:",omitzero"`
-	// Bytes is the estimated size of the whole transfer, if the pool has segments. This is an implementation detail of Signpost.
+	// Bytes is the estimated size of the whole transfer. This is an implementation detail of Signpost.
 	Bytes uint64 `json:",omitzero"`
 }
 

@@ -16,7 +16,7 @@ type PoolMap struct {
 	Time     time.Time
 	Assigner peer.ID `json:",omitempty"`
 	Members  []MappedMember
-	// Unread is the number of further members of which the assigner knows nothing yet. Only a pool that has segments sets it.
+	// Unread is the number of further members of which the assigner knows nothing yet.
 	Unread int `json:",omitzero"`
 	// Added lists the members that operators have added outside the pool file, each in the syntax of a pool file line.
 	Added []string `json:",omitempty"`
@@ -60,7 +60,7 @@ type MemberSummary struct {
 	Plain bool    `json:",omitzero"`
 }
 
-// MappedPublisher records an indexer's role and ranges for one publisher.
+// MappedPublisher records an indexer's role for one publisher. Its fields are those of PublisherRole when the map was made.
 //
 // This is an implementation detail of Signpost.
 type MappedPublisher struct {
@@ -68,19 +68,8 @@ type MappedPublisher struct {
 	Role      Role
 	Log       *Log    `json:",omitempty"`
 	Continued peer.ID `json:",omitempty"`
-	Ranges    []Range
-	Height    uint64    `json:",omitzero"` // as in PublisherRole, at the time the map was made
-	LeansOn   []peer.ID `json:",omitempty"`
-	// The remaining fields are the same as in PublisherRole.
-	Top           uint64   `json:",omitzero"`
-	Unsure        bool     `json:",omitzero"`
-	Mark          string   `json:",omitempty"`
-	Addr          string   `json:",omitempty"`
-	OffChain      bool     `json:",omitzero"`
-	OffChainParts []string `json:",omitempty"`
-	Spans         []Range  `json:",omitempty"`
-	Filled        bool     `json:",omitzero"`
-	Borrowed      []Range  `json:",omitempty"`
-	// Layout is complete only for a holder with spans. Otherwise it has at most Order, because the rest would soon be outdated.
-	Layout *Layout `json:",omitempty"`
+	Mark      string  `json:",omitempty"`
+	Height    uint64  `json:",omitzero"`
+	Unsure    bool    `json:",omitzero"`
+	Addr      string  `json:",omitempty"`
 }

@@ -18,7 +18,7 @@ import (
 // limitBodies limits the size of request bodies, depending on the path.
 func limitBodies(h http.Handler) http.Handler {
 	limits := map[string]int64{
-		takeOverPath: maxTakeOver, PoolMapPath: MaxPoolMapBytes, poolMapPatchPath: MaxPoolMapBytes, PoolStatePath: MaxPoolMapBytes,
+		PoolMapPath: MaxPoolMapBytes, poolMapPatchPath: MaxPoolMapBytes, PoolStatePath: MaxPoolMapBytes,
 		roleops.OrdersPath: roleops.MaxOrdersBytes,
 	}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

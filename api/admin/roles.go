@@ -2,7 +2,6 @@ package admin
 
 import (
 	"context"
-	"encoding/json"
 	"time"
 
 	"github.com/libp2p/go-libp2p/core/peer"
@@ -19,64 +18,19 @@ type Role string
 
 // This is an implementation detail of Signpost.
 const (
-	// RoleOwner ingests new ads. A frozen indexer keeps the role but ingests no content.
+	// RoleOwner keeps the publisher's log, and ingests new ads. A frozen indexer keeps the role but ingests no content.
 	RoleOwner Role = "owner"
-	// RoleHolder stores part of the publisher's chain, but ingests no new content. The indexer still serves lookups for
-	// that part, and applies removals and updates to it.
+	// RoleHolder stores some of the publisher's content, but ingests no new content. The indexer still serves lookups for
+	// that content, and applies removals and updates to it.
 	RoleHolder Role = "holder"
 )
 
-// MaxBatch is the maximum number of publishers in one RoleKeeper call. MaxOfferedAds is the maximum number of ads
-// listed in an Offer.
+// MaxBatch is the maximum number of publishers in one RoleKeeper call.
 //
 // This is an implementation detail of Signpost.
-const (
-	MaxBatch      = 256
-	MaxOfferedAds = 1024
-)
+const MaxBatch = 256
 
-// Range is the part of a publisher's chain from the ad From (exclusive) to the ad To (inclusive), both given as CID
-// strings. If From is empty, the range starts at the first ad of the chain. If To is empty, the range is open and grows
-// with the chain.
-//
-// This is an implementation detail of Signpost.
-type Range struct {
-	From string `json:",omitempty"`
-	To   string `json:",omitempty"`
-}
-
-// Layout supplements the ranges and spans of a role, so that replicas can be compared even if they are divided at different ads.
-//
-// This is an implementation detail of Signpost.
-type Layout struct {
-	// Runs lists the closed ranges that an owner has stored so far within its open range. It also lists the sections into which the
-	// ranges and spans of other indexers divide this indexer's.
-	Runs []Range `json:",omitempty"`
-	// Complete is true if the closed ranges, the spans and Runs include all of the indexer's content, except off-chain parts.
-	Complete bool `json:",omitzero"`
-	// Uncounted lists the ranges and spans that Height and Above may omit. The indexer has either copied them without being able to
-	// process their ads, or stored them before it last reset its progress.
-	Uncounted []Range `json:",omitempty"`
-	// Heights has the exact heights of some ads at which ranges and spans start or end. None is newer than both Mark and Passed.
-	Heights map[string]uint64 `json:",omitempty"`
-	// Forked is true if the chain has forked before the start of the last range, which is therefore not an ancestor of its end.
-	Forked bool `json:",omitzero"`
-	// Order lists ads at which the indexer's ranges and spans start or end, oldest first, as far as their order is known. It is set if the
-	// indexer has content from before its last takeover.
-	Order []string `json:",omitempty"`
-	// Abandoned has the ranges and spans that the publisher has abandoned in a fork, by their names in OffChainParts. An owner continues
-	// after a fork with a rewind, which is a range from its last abandoned ad back to the fork point. A range that starts and ends at that
-	// abandoned ad precedes each rewind.
-	Abandoned map[string]Range `json:",omitempty"`
-	// Merged is true if the publisher is unavailable, and merges with the other members add nothing more. Coverage omits it.
-	Merged bool `json:",omitzero"`
-	// Unobtainable lists the newest ads of ranges that the indexer was asked to fill, but that no member has and the publisher has lost.
-	// The pool does not wait for replicas of them. Coverage omits it.
-	Unobtainable []string `json:",omitempty"`
-}
-
-// Log is what an indexer has of a publisher's log and its items, in a pool that has segments. It takes the place of all fields that
-// describe ranges. The other fields of a role then describe the progress of the chain's reader, as far as the indexer has heard of it.
+// Log is what an indexer has of a publisher's log and its items.
 //
 // This is an implementation detail of Signpost.
 type Log struct {
@@ -91,96 +45,32 @@ type Log struct {
 	Remains roleops.Remains `json:",omitzero"`
 }
 
-// PublisherRole describes an indexer's role for one publisher, and the part of the publisher's chain that the indexer
-// stores.
+// PublisherRole describes an indexer's role for one publisher, and what it stores of the publisher. In a pool, the progress is that of the
+// chain's reader, as far as the indexer has heard of it.
 //
 // This is an implementation detail of Signpost.
 type PublisherRole struct {
 	Publisher peer.ID
 	Role      Role
 	Since     time.Time // when the indexer assumed the role
-	Log       *Log      `json:",omitempty"`
+	// Log is nil at a storetheindex member and at a standalone indexer, and in a pool map from before the pool's migration.
+	Log *Log `json:",omitempty"`
 	// Addr is where the publisher was last reached, as a multiaddr.
 	Addr string `json:",omitempty"`
-	// Continued is the indexer from which this indexer last took over the publisher.
+	// Continued is the frozen indexer from whose checkpoint this indexer has continued the chain; see Indexer.Handoff.
 	Continued peer.ID `json:",omitempty"`
-	// Ranges lists the parts of the chain that the indexer stores, oldest first. Two ranges may be adjacent if
-	// ingestion was stopped (RoleKeeper.Close) and later resumed. The last range is open while the indexer owns the
-	// publisher and is not frozen.
-	Ranges []Range
-	// Spans lists the closed ranges that the indexer stores in addition to Ranges, in no particular order. It had applied them beyond its
-	// checkpoint when it froze, or has filled them to restore a replica. Filled is true if the latter holds for one of them.
-	Spans  []Range `json:",omitempty"`
-	Filled bool    `json:",omitzero"`
-	// Borrowed lists the parts of an owner's open range whose content it leaves to other indexers. Above includes their ads. The open
-	// range counts toward a replica only if other indexers have all of them.
-	Borrowed []Range `json:",omitempty"`
-	// Layout is normally nil for an owner that ingests without errors.
-	Layout *Layout `json:",omitempty"`
-	// UnfilledTo is the end of a range for which the indexer has recently had no room, and UnfilledBytes is its estimated size.
-	UnfilledTo    string `json:",omitempty"`
-	UnfilledBytes int64  `json:",omitzero"`
 	// Mark is the checkpoint: the newest ad such that it and all older ads are processed and durable. Height is the
 	// number of ads in the chain up to and including Mark. It also counts the ads that previous owners stored.
 	Mark   string `json:",omitempty"`
 	Height uint64
-	// Top is the chain height that another indexer must reach to have all of this indexer's content. An owner sets it
-	// only if it is frozen, and has content above Height. That can happen because Mark and Height stop advancing when
-	// the indexer freezes. A holder sets it if it has content beyond its ranges, to Height if it cannot tell where that ends.
-	//
-	// Unsure is true if Top is not known yet.
-	Top    uint64 `json:",omitzero"`
-	Unsure bool   `json:",omitzero"`
-	// Above is the number of ads newer than Mark that the indexer has already applied. If Unsure is true, or if the
-	// indexer is a holder, the number is only an upper bound.
-	Above uint64 `json:",omitzero"`
-	// BeyondGap is the newest of those ads, if the indexer has yet to read a part of the chain, or has failed to fetch the oldest
-	// pending ad.
-	BeyondGap string `json:",omitempty"`
-	// AboveHeight is the height of the newest of those ads, or 0 if it is unknown. It exceeds Height plus Above by the number of older
-	// ads that are still pending. If the indexer has yet to read parts of the chain, it considers only the ads before the oldest part.
-	AboveHeight uint64 `json:",omitzero"`
-	// LeftOut is the number of ads whose content an owner has skipped while frozen. A frozen owner still reads new ads:
-	// Passed is the newest ad that it has read, and PassedHeight is the height of that ad.
-	LeftOut      int    `json:",omitzero"`
-	Passed       string `json:",omitempty"`
-	PassedHeight uint64 `json:",omitzero"`
-	// OffChain is true if the indexer has content that other indexers may be unable to fetch from the publisher. This
-	// happens if the publisher restored a backup or restarted its chain, or if the content was imported.
-	OffChain bool `json:",omitzero"`
-	// OffChainParts identifies the content that the publisher no longer serves. It has one name for each part of that
-	// content, such as an import or an abandoned branch of the chain. Indexers that report the same name have the same
-	// content for that part. A part that cannot be identified has an empty name. If OffChain is true and the list is
-	// empty, there is one unidentified part.
-	OffChainParts []string `json:",omitempty"`
-	// GivenUp is a digest of the ads that the indexer could not fetch, and has rejected or skipped. It is empty if there are
-	// none, and "unknown" if it is not available. Mark and Height include these ads.
-	//
-	// Compared lists the digests of other members that this indexer has examined. It has either none of the ads in such a
-	// digest, or lists their content in OffChainParts. Both fields are set only if NodeStatus.Compares is true.
-	GivenUp  string   `json:",omitempty"`
-	Compared []string `json:",omitempty"`
-	// Retried is a digest of the pending ads, if the indexer has read the whole chain and has failed to fetch each of them, or the
-	// publisher is down. A holder lists it in Compared in the same way as GivenUp.
-	Retried string `json:",omitempty"`
-	// ExtraAds is a digest of the ads that a holder has applied beyond its ranges. It is set only after an owner has been stuck.
-	// HasExtraAds lists those digests for which an owner has applied all of the ads, and has reached the end of the holder's ranges.
-	ExtraAds    string   `json:",omitempty"`
-	HasExtraAds []string `json:",omitempty"`
-	// Stranded is true if the publisher is unavailable, and the indexer cannot merge the newer content of another member because
-	// that member stores only a newer part of the chain, or because the content does not fit.
-	Stranded bool `json:",omitzero"`
+	// Unsure is true if the indexer may have more of the publisher than the role says.
+	Unsure bool `json:",omitzero"`
+	// LeftOut is the number of ads whose content a frozen owner has skipped. A member that shares its logs counts them in Pending instead.
+	LeftOut int `json:",omitzero"`
 	// Pending is the number of known ads that are not processed yet. Gaps is the number of missing sections in the
 	// chain.
 	Pending int
 	Gaps    int `json:",omitzero"`
-	// LeansOn lists other indexers that store content that is missing from this indexer's Ranges. Only data written by
-	// an older release has such holes. The field is cleared when this indexer has fetched the missing content.
-	LeansOn []peer.ID `json:",omitempty"`
-	// Filling is true while the indexer is fetching missing content. See RoleKeeper.Backfill.
-	Filling bool `json:",omitzero"`
-	// Following is the same as in CoveredPublisher.
-	Following bool `json:",omitzero"`
 	// MultihashesPerSecond is the ingest rate, as an exponentially decaying average over twelve hours. It covers only
 	// the time during which the indexer was ingesting the publisher's new ads.
 	//
@@ -212,19 +102,28 @@ type PublisherRole struct {
 //
 // This is an implementation detail of Signpost.
 type Roles struct {
-	// Version changes whenever a role or a range changes. Progress alone does not change it.
+	// Version changes whenever a role changes. Progress alone does not change it.
 	Version    string
 	Publishers []PublisherRole // sorted by publisher
 	// Unassigned describes stored content that does not belong to any of the indexer's roles. It is nil if there is no
 	// such content.
 	Unassigned *Unassigned `json:",omitempty"`
-	// Returned lists forgotten publishers that have recently responded to a poll. Each entry has only an address, and the head as Mark.
-	Returned []Offer `json:",omitempty"`
+	// Returned lists forgotten publishers that have recently responded to a poll.
+	Returned []ReturnedPublisher `json:",omitempty"`
 	// Cursor, Since, Removed and More are the same as in Coverage.
 	Cursor  string    `json:",omitempty"`
 	Since   string    `json:",omitempty"`
 	Removed []peer.ID `json:",omitempty"`
 	More    bool      `json:",omitzero"`
+}
+
+// ReturnedPublisher is an element of Roles.Returned.
+//
+// This is an implementation detail of Signpost.
+type ReturnedPublisher struct {
+	Publisher peer.ID
+	Addrs     []string `json:",omitempty"`
+	Head      string   `json:",omitempty"` // the newest ad
 }
 
 // MaxUnassigned is the maximum length of each list in Unassigned.
@@ -245,41 +144,6 @@ type Unassigned struct {
 	Unreadable bool `json:",omitzero"`
 }
 
-// Offer is the state that an indexer hands over when it gives up a publisher. It tells the next owner where to resume.
-//
-// This is an implementation detail of Signpost.
-type Offer struct {
-	Publisher peer.ID
-	Addrs     []string `json:",omitempty"` // the publisher's addresses
-	// Mark is the ad after which the next owner resumes. That ad and all older ads have been processed. If Mark is
-	// empty, the next owner ingests the whole chain. Height is the same as in PublisherRole.
-	Mark   string `json:",omitempty"`
-	Height uint64
-	// Chain and ChainHeight identify the chain that contains the ad Mark, and the ad's height in that chain, if known.
-	// They are the same on all indexers; see find.Position.
-	Chain       []byte `json:",omitempty"`
-	ChainHeight uint64 `json:",omitzero"`
-	// Spans lists ranges after Mark that this indexer or an earlier owner stores. The next owner borrows them, and fetches the rest.
-	Spans []Range `json:",omitempty"`
-	// SilentSeconds is how long the publisher has been unresponsive. The next owner continues to count from there.
-	SilentSeconds float64 `json:",omitzero"`
-	// Providers lists the publisher's providers, in the format of GET /providers.
-	Providers []json.RawMessage `json:",omitempty"`
-	// Forbidden lists those of the publisher and its providers whose new ads the indexer's policy rejects. The next owner accepts their
-	// content even if its own policy does the same.
-	Forbidden []peer.ID `json:",omitempty"`
-	// Error explains why the publisher cannot be offered. If it is set, the other fields except Publisher are empty.
-	Error string `json:",omitempty"`
-}
-
-// TakeOver tells an indexer to continue ingesting publishers from where another indexer, named in From, stopped.
-//
-// This is an implementation detail of Signpost.
-type TakeOver struct {
-	From   peer.ID
-	Offers []Offer // at most MaxBatch
-}
-
 // Outcome is the result for one publisher in a batch. Error is empty on success.
 //
 // This is an implementation detail of Signpost.
@@ -298,42 +162,29 @@ type Outcome struct {
 type RoleKeeper interface {
 	// Roles returns the indexer's roles. It returns nil if the given version is still current.
 	Roles(ctx context.Context, version string) (*Roles, error)
-	// Close stops the indexer from ingesting new content of the publishers: its role changes from RoleOwner to
-	// RoleHolder. For each publisher, Close returns an Offer that tells the next owner where to resume, even if the
-	// role was already RoleHolder. The change is durable when Close returns.
-	Close(ctx context.Context, publishers []peer.ID) ([]Offer, error)
-	// TakeOver makes the indexer the owner of publishers that another indexer has given up with Close.
-	TakeOver(ctx context.Context, t TakeOver) ([]Outcome, error)
-	// Open makes the indexer the owner of the publishers, so that it ingests their new ads. A publisher may be new to
-	// the indexer. If the indexer has ingested the publisher before and then stopped (RoleHolder), the indexer also
-	// fetches the content that it skipped in the meantime.
+	// Open makes the indexer an owner of the publishers. A publisher may be new to the indexer. If the indexer is a holder,
+	// it also gets the content that it has skipped in the meantime.
 	Open(ctx context.Context, publishers []peer.ID) ([]Outcome, error)
-	// Backfill tells the indexer to fetch the advertisements that are older than its stored ranges, back to the start
-	// of each chain. The work runs in the background.
-	Backfill(ctx context.Context, publishers []peer.ID) ([]Outcome, error)
+	// SetOrders replaces the copies and drops that the indexer is to carry out. It returns ErrNotSupported if the indexer has no index
+	// secret.
+	SetOrders(ctx context.Context, orders []roleops.Order) error
+	// AnnounceRelease tells the indexer which publishers it is about to release; see roleops.ReleasingPath.
+	AnnounceRelease(ctx context.Context, publishers []peer.ID) ([]Outcome, error)
 	// Release tells the indexer to give up its role for the publishers and to remove their content.
 	//
 	// In a replicated pool, Release first waits for up to 6 seconds, until frontends have seen Coverage.Releasing. After a notice
 	// of the release, it waits only for the rest of that time, in any pool.
 	Release(ctx context.Context, publishers []peer.ID) ([]Outcome, error)
-	// Coverage returns the parts of publishers' chains that the indexer stores, in either role.
+	// Forget tells the indexer to forget expired publishers.
+	Forget(ctx context.Context, requests []roleops.Forget) ([]Outcome, error)
+	// UseOwnShare tells a full indexer to keep storing only the given publishers; see roleops.OwnSharePath. Its results are for the
+	// other publishers.
+	UseOwnShare(ctx context.Context, own []peer.ID) ([]Outcome, error)
+	// Coverage returns what the indexer stores of each publisher, in either role.
 	Coverage(ctx context.Context) (Coverage, error)
 	// PoolMap returns the stored pool map, or ErrNotFound. SetPoolMap stores m unless the stored map is newer.
 	PoolMap(ctx context.Context) (PoolMap, error)
 	SetPoolMap(ctx context.Context, m PoolMap) error
-}
-
-// RangeKeeper is a RoleKeeper that serves the requests of package roleops, which describes them.
-//
-// This is an implementation detail of Signpost.
-type RangeKeeper interface {
-	AnnounceRelease(ctx context.Context, publishers []peer.ID) ([]Outcome, error)
-	Fill(ctx context.Context, requests []roleops.Fill) ([]Outcome, error)
-	Forget(ctx context.Context, requests []roleops.Forget) ([]Outcome, error)
-	Measure(ctx context.Context, request roleops.Measure) (roleops.Measurement, error)
-	Reclaim(ctx context.Context, requests []roleops.Reclaim) ([]Outcome, error)
-	SetOrders(ctx context.Context, orders []roleops.Order) error
-	UseOwnShare(ctx context.Context, own []peer.ID) ([]Outcome, error)
 }
 
 // DeltaReporter is a RoleKeeper that can report only what has changed. Both the indexer and Client implement it.
@@ -372,16 +223,11 @@ const (
 
 	poolMapPatchPath = PoolMapPath + "/patch"
 
-	closePath    = RolesPath + "/close"
-	takeOverPath = RolesPath + "/takeover"
-	openPath     = RolesPath + "/open"
-	backfillPath = RolesPath + "/backfill"
-	releasePath  = RolesPath + "/release"
+	openPath    = RolesPath + "/open"
+	releasePath = RolesPath + "/release"
 )
 
 const (
-	// maxTakeOver limits the body of a takeover request. A full batch with the maximum number of ads needs 17 MB.
-	maxTakeOver = 32 << 20
 	// MaxPoolMapBytes is the maximum size of a JSON-encoded PoolMap.
 	//
 	// This is an implementation detail of Signpost.

@@ -14,6 +14,9 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/signpost-index/signpost/internal/cluster/roleops"
+	"github.com/signpost-index/signpost/internal/content/segment"
 )
 
 // fakeRoles returns fixed results, and records the last call and its arguments.
@@ -21,9 +24,8 @@ type fakeRoles struct {
 	err     error
 	call    string
 	asked   []peer.ID
-	taken   TakeOver
+	orders  []roleops.Order
 	roles   Roles
-	offers  []Offer
 	covered Coverage
 	poolMap PoolMap
 }
@@ -45,26 +47,29 @@ func (f *fakeRoles) Roles(_ context.Context, version string) (*Roles, error) {
 	return &f.roles, f.err
 }
 
-func (f *fakeRoles) Close(_ context.Context, ids []peer.ID) ([]Offer, error) {
-	f.call, f.asked = "close", ids
-	return f.offers, f.err
+func (f *fakeRoles) SetOrders(_ context.Context, orders []roleops.Order) error {
+	f.call, f.orders = "orders", orders
+	return f.err
 }
 
-func (f *fakeRoles) TakeOver(_ context.Context, t TakeOver) ([]Outcome, error) {
-	f.taken = t
-	ids := make([]peer.ID, len(t.Offers))
-	for i, o := range t.Offers {
-		ids[i] = o.Publisher
+func (f *fakeRoles) Forget(_ context.Context, requests []roleops.Forget) ([]Outcome, error) {
+	ids := make([]peer.ID, len(requests))
+	for i, r := range requests {
+		ids[i] = r.Publisher
 	}
-	return f.outcomes("takeover", ids)
+	return f.outcomes("forget", ids)
+}
+
+func (f *fakeRoles) UseOwnShare(_ context.Context, ids []peer.ID) ([]Outcome, error) {
+	return f.outcomes("own share", ids)
 }
 
 func (f *fakeRoles) Open(_ context.Context, ids []peer.ID) ([]Outcome, error) {
 	return f.outcomes("open", ids)
 }
 
-func (f *fakeRoles) Backfill(_ context.Context, ids []peer.ID) ([]Outcome, error) {
-	return f.outcomes("backfill", ids)
+func (f *fakeRoles) AnnounceRelease(_ context.Context, ids []peer.ID) ([]Outcome, error) {
+	return f.outcomes("releasing", ids)
 }
 
 func (f *fakeRoles) Release(_ context.Context, ids []peer.ID) ([]Outcome, error) {
@@ -87,22 +92,19 @@ func (f *fakeRoles) SetPoolMap(_ context.Context, m PoolMap) error {
 }
 
 func testRoles() *fakeRoles {
-	ranges := []Range{{To: "a"}, {From: "b"}}
+	log := &Log{Report: segment.Report{Role: segment.Owner}, Replaces: []peer.ID{frozen}}
 	at := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
 	return &fakeRoles{
 		roles: Roles{Version: "7 of 9", Publishers: []PublisherRole{{
-			Publisher: publisher, Role: RoleOwner, Since: at, Continued: frozen, Ranges: ranges, Mark: "m", Height: 5,
-			Pending: 1, Gaps: 2, Filling: true, MultihashesPerSecond: 1.5, Multihashes: 9, LastError: "e",
+			Publisher: publisher, Role: RoleOwner, Since: at, Continued: frozen, Log: log, Mark: "m", Height: 5,
+			Pending: 1, Gaps: 2, MultihashesPerSecond: 1.5, Multihashes: 9, LastError: "e",
 		}}},
-		offers: []Offer{{
-			Publisher: publisher, Addrs: []string{"/ip4/127.0.0.1"}, Mark: "m", Height: 5,
-			Providers: []json.RawMessage{json.RawMessage(`{"a":1}`)},
-		}},
+		orders: []roleops.Order{{Publisher: publisher, Others: []peer.ID{frozen}, Disown: true}},
 		covered: Coverage{ID: frozen, Version: "7", AsOf: at, Frozen: true, Publishers: []CoveredPublisher{{
-			Publisher: publisher, Role: RoleHolder, Ranges: ranges, Mark: "m", Gaps: []string{"g"}, More: true,
+			Publisher: publisher, Role: RoleHolder, Log: log, Mark: "m", Hidden: true,
 		}}},
 		poolMap: PoolMap{Version: 3, Time: at, Assigner: frozen, Members: []MappedMember{{
-			ID: frozen, Admin: "http://x", Frozen: true, Publishers: []MappedPublisher{{Publisher: publisher, Role: RoleOwner, Ranges: ranges}},
+			ID: frozen, Admin: "http://x", Frozen: true, Publishers: []MappedPublisher{{Publisher: publisher, Role: RoleOwner, Log: log}},
 		}}},
 	}
 }
@@ -112,14 +114,12 @@ func testRoles() *fakeRoles {
 func everyRoleCall(ctx context.Context, k RoleKeeper) map[string]func() error {
 	ids := []peer.ID{publisher}
 	return map[string]func() error{
-		"roles": func() error { _, err := k.Roles(ctx, ""); return err },
-		"close": func() error { _, err := k.Close(ctx, ids); return err },
-		"takeover": func() error {
-			_, err := k.TakeOver(ctx, TakeOver{From: frozen, Offers: testRoles().offers})
-			return err
-		},
+		"roles":       func() error { _, err := k.Roles(ctx, ""); return err },
+		"orders":      func() error { return k.SetOrders(ctx, nil) },
+		"forget":      func() error { _, err := k.Forget(ctx, []roleops.Forget{{Publisher: publisher}}); return err },
+		"own share":   func() error { _, err := k.UseOwnShare(ctx, ids); return err },
 		"open":        func() error { _, err := k.Open(ctx, ids); return err },
-		"backfill":    func() error { _, err := k.Backfill(ctx, ids); return err },
+		"releasing":   func() error { _, err := k.AnnounceRelease(ctx, ids); return err },
 		"release":     func() error { _, err := k.Release(ctx, ids); return err },
 		"coverage":    func() error { _, err := k.Coverage(ctx); return err },
 		"poolmap":     func() error { _, err := k.PoolMap(ctx); return err },
@@ -138,13 +138,13 @@ func TestRolesAreTheSameLocallyAndRemotely(t *testing.T) {
 	if roles, err := client.Roles(t.Context(), "7 of 9"); roles != nil || err != nil {
 		t.Errorf("roles of the same version: %v, %v; want nothing", roles, err)
 	}
-	offers, err := client.Close(t.Context(), []peer.ID{publisher})
-	if diff := cmp.Diff(want.offers, offers); diff != "" || err != nil {
-		t.Errorf("offers: %v (-want +got):\n%s", err, diff)
+	f.orders = nil
+	err = client.SetOrders(t.Context(), want.orders)
+	if diff := cmp.Diff(want.orders, f.orders); diff != "" || err != nil {
+		t.Errorf("orders: %v (-want +got):\n%s", err, diff)
 	}
-	out, err := client.TakeOver(t.Context(), TakeOver{From: frozen, Offers: offers})
-	if diff := cmp.Diff(TakeOver{From: frozen, Offers: want.offers}, f.taken); diff != "" || err != nil || out[0] != (Outcome{publisher, "so"}) {
-		t.Errorf("takeover: %v, %v (-want +got):\n%s", out, err, diff)
+	if out, err := client.Open(t.Context(), []peer.ID{publisher}); err != nil || out[0] != (Outcome{publisher, "so"}) {
+		t.Errorf("open: got %v, %v; want the indexer's outcome", out, err)
 	}
 	cov, err := client.Coverage(t.Context())
 	if diff := cmp.Diff(want.covered, cov); diff != "" || err != nil {
@@ -187,7 +187,7 @@ func TestRolesAreUnsupportedByForeignIndexer(t *testing.T) {
 }
 
 // TestBatchesAreBounded checks that a batch request is rejected, with an error that gives the reason, if it is too large or too expensive
-// to decode. The largest valid TakeOver request must still be accepted.
+// to decode. The largest valid request must still be accepted.
 func TestBatchesAreBounded(t *testing.T) {
 	if testing.Short() {
 		t.Skip("much data, and one goroutine")
@@ -200,12 +200,8 @@ func TestBatchesAreBounded(t *testing.T) {
 		return w.Code, w.Body.String()
 	}
 	many := make([]peer.ID, MaxBatch+1)
-	offers := make([]Offer, MaxBatch)
 	for i := range many {
 		many[i] = publisher
-	}
-	for i := range offers {
-		offers[i] = Offer{Publisher: publisher}
 	}
 	text := func(v any) []byte {
 		b, err := json.Marshal(v)
@@ -214,7 +210,7 @@ func TestBatchesAreBounded(t *testing.T) {
 		}
 		return b
 	}
-	for _, path := range []string{closePath, openPath, backfillPath, releasePath} {
+	for _, path := range []string{openPath, releasePath, roleops.ReleasingPath, roleops.OwnSharePath} {
 		if code, body := post(path, text(many)); code != 400 || !strings.Contains(body, "batch of 257 publishers, want at most 256") {
 			t.Errorf("%s: %d %q", path, code, body)
 		}
@@ -227,13 +223,7 @@ func TestBatchesAreBounded(t *testing.T) {
 			}
 		}
 	}
-	if code, body := post(takeOverPath, text(TakeOver{From: frozen, Offers: offers})); code != 200 {
-		t.Errorf("full takeover: %d %q", code, body)
-	}
-	if code, body := post(takeOverPath, text(TakeOver{From: frozen, Offers: append(offers, offers[1])})); code != 400 {
-		t.Errorf("takeover of too many: %d %q", code, body)
-	}
-	for path, method := range map[string]string{RolesPath: "POST", CoveragePath: "PUT", PoolMapPath: "POST", closePath: "GET", takeOverPath: "GET"} {
+	for path, method := range map[string]string{RolesPath: "POST", CoveragePath: "PUT", PoolMapPath: "POST", openPath: "GET"} {
 		w := httptest.NewRecorder()
 		h.ServeHTTP(w, httptest.NewRequest(method, path, nil))
 		if w.Code != http.StatusMethodNotAllowed {

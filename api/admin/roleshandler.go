@@ -70,32 +70,22 @@ func patchPoolMap(k RoleKeeper) func(*http.Request) (any, error) {
 	})
 }
 
-// batchEndpoint returns an endpoint that decodes a batch request and validates it with the check function. The endpoint
-// then passes the request to the call function, and responds with the results.
-func batchEndpoint[In, Out any](check func(In) error, call func(context.Context, In) ([]Out, error)) func(*http.Request) (any, error) {
+// batchEndpoint returns an endpoint that passes a batch of requests to the call function, and responds with the outcomes.
+func batchEndpoint[T any](call func(context.Context, []T) ([]Outcome, error)) func(*http.Request) (any, error) {
 	return func(r *http.Request) (any, error) {
-		var in In
-		if err := readBody(r, &in); err != nil {
+		var batch []T
+		if err := readBody(r, &batch); err != nil {
 			return nil, err
 		}
-		if err := check(in); err != nil {
-			return nil, badRequest(err)
+		if len(batch) > MaxBatch {
+			return nil, badRequest(fmt.Errorf("batch of %d publishers, want at most %d", len(batch), MaxBatch))
 		}
-		out, err := call(r.Context(), in)
-		return emptyIfNil(out), err
+		outcomes, err := call(r.Context(), batch)
+		return emptyIfNil(outcomes), err
 	}
 }
 
-func checkBatch[T any](list []T) error {
-	if len(list) > MaxBatch {
-		return fmt.Errorf("batch of %d publishers, want at most %d", len(list), MaxBatch)
-	}
-	return nil
-}
-
-func checkTakeOver(t TakeOver) error { return checkBatch(t.Offers) }
-
-func ordersEndpoint(k RangeKeeper) func(*http.Request) (any, error) {
+func ordersEndpoint(k RoleKeeper) func(*http.Request) (any, error) {
 	return actionEndpoint(func(r *http.Request) error {
 		var orders []roleops.Order
 		if err := readBody(r, &orders); err != nil {

@@ -86,7 +86,7 @@ type StoreJob struct {
 type Reindexed struct {
 	Publishers int
 	// PassedOver is the number of publishers that have ads on this node but are skipped. A publisher is skipped if it
-	// has no known address, is not assigned to this node, or has moved to other indexers (see RoleKeeper.Close).
+	// has no known address, is not assigned to this node, or has moved to other indexers (see RoleHolder).
 	PassedOver int
 }
 

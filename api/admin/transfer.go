@@ -22,7 +22,7 @@ const (
 	TransferDrop TransferKind = "drop"
 )
 
-// Transfer sums up the segments that one indexer copies from one other, or that it drops. Only a pool that has segments reports them.
+// Transfer sums up the segments that one indexer copies from one other, or that it drops.
 //
 // This is an implementation detail of Signpost.
 type Transfer struct {

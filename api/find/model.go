@@ -20,7 +20,7 @@ import (
 // In JSON, ContextID and Metadata are base64 and are omitted if empty. Provider is {"ID","Addrs"}, where Addrs is
 // always present. Decoding skips addresses that this node cannot parse.
 //
-// Position locates the result's advertisement in its chain, if known. A server sends it only to clients that set
+// Position identifies the version of the result, if known. A server sends it only to clients that set
 // HeaderPosition.
 type ProviderResult struct {
 	ContextID []byte

@@ -16,16 +16,15 @@ import (
 // This is an implementation detail of Signpost.
 const HeaderPosition = "X-Signpost-Position"
 
-// Position identifies the version of a result. It is the location of an advertisement in its publisher's chain,
-// normally of the advertisement that wrote the result's metadata. For an extended provider, the advertisement that
-// listed the provider is used instead if it is newer.
+// Position identifies the version of a result. It is the time of the entry in the publisher's log that wrote the result's metadata. For an
+// extended provider, the entry that listed the provider is used instead if it is newer.
 //
-// A result has the same Position on all nodes. If two results have the same provider, context ID, Chain and Extended,
-// the one with the lower Height is outdated. The zero Position means that the position is unknown.
+// A result has the same Position on all members of a pool that share the log. If two results have the same provider, context ID, Chain and
+// Extended, the one with the lower Height is outdated. The zero Position means that the position is unknown.
 type Position struct {
-	// Chain identifies the chain. It is derived from the publisher and the chain's first advertisement.
+	// Chain identifies the log. Indexers that read the same publisher independently report different values.
 	Chain [16]byte
-	// Height is the advertisement's number in the chain, starting at 1. It is 0 if unknown.
+	// Height grows with each entry of the log, but is not a count of advertisements. It is 0 if unknown.
 	Height uint64
 	// Extended is true if the provider is listed as an extended provider, and false if the provider advertised the
 	// content itself.

@@ -19,12 +19,9 @@ type ReplicaProgress struct {
 	Replicas int
 	// Checkpoints are the current checkpoint and some earlier ones, newest first.
 	Checkpoints []Checkpoint `json:",omitempty"`
-	// Partial is true if the indexer has just taken over the chain and does not have the content of its older
-	// advertisements, or has just returned from an outage. Such an indexer is not counted as a replica when checkpoints are combined.
+	// Partial is true if the indexer has yet to get the content of recent advertisements, or has just returned from an outage. Such an
+	// indexer is not counted as a replica when checkpoints are combined.
 	Partial bool `json:",omitempty"`
-	// OffChain is true if the indexer has content that is no longer in the chain. Another indexer can then have a greater height, but
-	// be on an abandoned branch.
-	OffChain bool `json:",omitempty"`
 }
 
 // Checkpoint is an advertisement that an indexer has applied, together with all older ones.

@@ -17,7 +17,6 @@ import (
 	"github.com/signpost-index/signpost/internal/content/keyset"
 	"github.com/signpost-index/signpost/internal/features/adstatus"
 	"github.com/signpost-index/signpost/internal/network/tracing"
-	"github.com/signpost-index/signpost/internal/replicas/branch"
 )
 
 const (
@@ -204,7 +203,6 @@ func (f *Frontend) backendAt(set *backendSet, u string, t teller) (fanout.Backen
 	coverage, err := admin.NewClient(u, f.http, "")
 	status, statusErr := fetch.At(u, f.http, "")
 	t.coverageReporter = policyObserver{coverage, func(ctx context.Context, digest string) { f.observePolicy(ctx, u, digest, status) }}
-	t.Witness = branch.Client{Server: status}
 	return fanout.Backend{Name: u, Finder: client, Teller: t}, cmp.Or(err, statusErr)
 }
 
@@ -224,10 +222,9 @@ func (f *Frontend) newFindClient(u string) (*find.Client, error) {
 	return client, nil
 }
 
-// teller is a client that asks an indexer which content it stores, and which branch of each chain it is on.
+// teller is a client that asks an indexer which content it stores.
 type teller struct {
 	coverageReporter
-	branch.Witness
 	fromDNS bool
 	process *process.Server // nil for a frontend
 	reader  *direct.Reader

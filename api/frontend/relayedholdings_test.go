@@ -12,7 +12,7 @@ import (
 func TestAssignerChangesAreApplied(t *testing.T) {
 	type list = []admin.CoveredPublisher
 	p, q := admin.CoveredPublisher{Publisher: "p"}, admin.CoveredPublisher{Publisher: "q"}
-	newer := admin.CoveredPublisher{Publisher: "p", Height: 2}
+	newer := admin.CoveredPublisher{Publisher: "p", Hidden: true}
 	for _, tc := range []struct {
 		name    string
 		members []admin.Coverage

@@ -38,7 +38,6 @@ const (
 	StoreUnreadable       Code = "store-unreadable"
 	StoreRestored         Code = "store-restored"
 	StoreSlow             Code = "store-slow"
-	StoreInconsistent     Code = "store-inconsistent"
 	PublisherGap          Code = "publisher-gap"
 	PublisherLagging      Code = "publisher-lagging"
 	PublishersUnreachable Code = "publishers-unreachable"
@@ -139,8 +138,6 @@ var definitions = []Definition{
 		"wait; if a publisher that the detail names is permanently gone, mark the store as complete" + seeHealth},
 	{StoreSlow, Warning, "indexer", "commits take more than 5 seconds to reach the disk",
 		"find out what else is using the disk, or move the store to a faster one"},
-	{StoreInconsistent, Warning, "indexer", "the store has detected a change that makes a publisher's ranges inconsistent",
-		"report the detail as a bug; if the publisher's content is incomplete, resync it"},
 	{PublisherGap, Warning, "indexer", "a publisher's chain has a gap: an advertisement cannot be fetched",
 		"ask the publisher to serve the advertisement, or skip it" + seeHealth},
 	{PublisherLagging, Warning, "indexer", "a publisher's advertisements have been pending for half an hour",
@@ -213,12 +210,12 @@ var definitions = []Definition{
 		"add an indexer, or unpin publishers that are pinned to an unavailable one" + seeHealth},
 	{UnderReplicated, Warning, "assigner", "some publishers have fewer replicas than configured",
 		"restart, unfreeze or add indexers; the assigner then restores the replicas automatically"},
-	{ReplicaBehind, Warning, "assigner", "some replicas are behind another one, and are not catching up",
-		"check that the indexer reaches the publisher and the other indexers; if the replicas cannot be merged, discard one" + seeHealth},
+	{ReplicaBehind, Warning, "assigner", "some replicas have not applied a publisher's newest changes, and are not catching up",
+		"check that the indexer reaches the other indexers, and check its disk; until it catches up, it may return removed content"},
 	{ZoneAtRisk, Warning, "assigner", "the pool would not survive the loss of one zone",
 		"give every indexer a --zone, keep room in at least two zones, and leave rebalancing on"},
-	{PolicyDiffers, Warning, "assigner", "the members of the pool apply different policies or denylists",
-		"repeat the rules of single indexers for the whole pool, and give all members the same denylist"},
+	{PolicyDiffers, Warning, "assigner", "the members of the pool have different policies, denylists, quotas or mirrors",
+		"repeat the rules of single indexers for the whole pool, and give all members the same denylist, quotas and --mirror"},
 	{JournalFailed, Critical, "assigner", "the announce journal cannot be written",
 		"check the disk of the file that the detail names"},
 	{DrainStuck, Warning, "assigner", "a drain cannot finish, or has made no progress for a minute",

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -12,19 +13,19 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/assigner"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/failure"
-	"github.com/signpost-index/signpost/internal/cluster/protocol"
 	"github.com/signpost-index/signpost/internal/serve/membership"
 )
 
-// This file finds the indexers to which a command about a publisher applies.
+// This file finds the indexers to which a command about a publisher applies. One owner writes a change to the publisher's log, and all
+// replicas follow that log.
 
 // target is an indexer that a command calls.
 type target struct {
 	*admin.Client
 	id      peer.ID // empty, like address, if the operator has named the indexer
 	address string  // of its pool port, as other machines know it
-	isOwner bool    // false if it stores only an older part of the publisher's chain
-	// isReader is true if it reads the publisher's chain for the other owners; see changeLog.
+	isOwner bool    // false if it only holds content of the publisher
+	// isReader is true if it reads the publisher's chain for the other owners; see changeAt.
 	isReader bool
 }
 
@@ -97,35 +98,29 @@ func ownersAmong(targets []target) []target {
 	return owners
 }
 
-// changeAt calls change for each target, even if some fail. It returns a phrase such as " at 10.0.0.1:3002" that lists the changed
-// indexers, and is empty for a named indexer. Replicas can differ, so admin.ErrNotFound is an error only if all targets return it.
+// changeAt calls change for the reader of a chain or, if that does not respond, for another owner. Targets that the caller could not tell
+// apart, because it does not know the publisher, are tried until one has the subject. It returns a phrase that names the changed indexer,
+// and is empty if the operator has named it.
 func changeAt(targets []target, change func(target) error) (where string, err error) {
-	if protocol.Segments {
-		return changeLog(targets, change)
+	targets = ownersAmong(targets)
+	if i := slices.IndexFunc(targets, func(t target) bool { return t.isReader }); i > 0 {
+		targets = slices.Concat(targets[i:i+1], targets[:i], targets[i+1:])
 	}
-	var changed, failed []string
-	notFound := admin.ErrNotFound
+	var unavailable, notFound error
 	for _, t := range targets {
 		err := change(t)
 		switch {
 		case t.address == "":
 			return "", err
 		case err == nil:
-			changed = append(changed, t.address)
-		case errors.Is(err, admin.ErrNotFound):
+			return " at " + t.address + ", for all replicas", nil
+		case errors.Is(err, admin.ErrUnavailable):
+			unavailable = fmt.Errorf("failed at %s: %s", t.address, failure.Text(err))
+		case errors.Is(err, admin.ErrNotFound) && !t.isOwner:
 			notFound = err
 		default:
-			failed = append(failed, "at "+t.address+": "+failure.Text(err))
+			return "", fmt.Errorf("at %s: %w", t.address, err)
 		}
 	}
-	where = " at " + strings.Join(changed, ", ")
-	switch {
-	case len(failed) > 0 && len(changed) > 0:
-		return "", fmt.Errorf("done%s, but failed %s", where, strings.Join(failed, "; "))
-	case len(failed) > 0:
-		return "", fmt.Errorf("failed %s", strings.Join(failed, "; "))
-	case len(changed) == 0:
-		return "", notFound
-	}
-	return where, nil
+	return "", cmp.Or(unavailable, notFound, admin.ErrNotFound)
 }

@@ -65,8 +65,6 @@ func runPolicyShow(c *cli.Context) error {
 		switch {
 		case err != nil:
 			return err
-		case client != nil && page.Settings == nil:
-			return errOldAssigner
 		case client != nil:
 			return showPolicy(c, admin.Policy{Allow: true, Publish: page.Settings[flagAnyPublisher] == "true"}, page, false)
 		}

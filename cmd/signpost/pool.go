@@ -69,7 +69,8 @@ func poolCommand() *cli.Command {
 					return w.client.Remove(w.ctx, w.args[0], w.Bool(flagDryRun), w.why)
 				},
 				boolFlag(flagDryRun, "only report whether the assigner would remove the indexer"),
-				acceptLossFlag("remove a lost indexer, and give up the content that only it had")),
+				// This flag has no environment variable, because each loss must be accepted explicitly.
+				&cli.BoolFlag{Name: flagAcceptLoss, Usage: "remove a lost indexer, and give up the content that only it had"}),
 			changeCommand("drain", "move an indexer's publishers and content to other indexers", "INDEXER",
 				"drain 12D3KooW... --reason 'disk is dying'\n\n"+
 					"The drain is complete when signpost pool list shows that the indexer owns and holds nothing.",
@@ -113,16 +114,18 @@ func poolCommand() *cli.Command {
 			changeCommand("deny", "stop ingesting from a publisher, or from all publishers", "PUBLISHER|all",
 				"deny 12D3KooW...\n\n"+
 					"Indexed content is kept. \"all\" also cancels earlier requests to allow individual publishers.", wishAllowed(false)),
-			changeCommand("clean", "delete surplus replicas of content", "", "clean --dry-run", wishClean,
-				boolFlag(flagDryRun, "only report what the assigner would delete")),
-			changeCommand("discard", "delete a replica that cannot be merged with the others", "PUBLISHER INDEXER",
+			changeCommand("clean", "wait until the pool has deleted its surplus replicas", "",
+				"clean --dry-run\n\n"+
+					"The pool deletes surplus replicas automatically. This command lists those that are due, and\n"+
+					"waits for them. It fails if they make no progress for two minutes.", wishClean,
+				boolFlag(flagDryRun, "only report what the pool will delete")),
+			changeCommand("discard", "delete a replica that you distrust, so that the pool copies it again", "PUBLISHER INDEXER",
 				"discard 12D3KooWpublisher... 12D3KooWindexer... --dry-run\n\n"+
-					"Use it when signpost health suggests it. The pool replaces the replica with a copy of the others.\n"+
-					"Additions and removals that only this replica has are lost, unless the publisher serves them again.",
+					"No content is lost: the assigner refuses unless other indexers have all of it.",
 				withPublisher(func(w *poolChange, id peer.ID) (assigner.Done, error) {
 					return w.client.Discard(w.ctx, id, w.args[1], w.Bool(flagDryRun), w.why)
 				}),
-				boolFlag(flagDryRun, "only report the progress of the replicas, and whether the assigner would discard this one")),
+				boolFlag(flagDryRun, "only report whether the assigner would discard the replica")),
 			changeCommand("rebalance", "turn automatic load balancing on or off", "on|off", "rebalance off", wishRebalance),
 			adviceCommand(),
 			changeCommand("confirm", "approve a request that another operator made", "REQUEST",
@@ -141,9 +144,6 @@ func poolCommand() *cli.Command {
 func reasonFlag() cli.Flag {
 	return stringFlag(flagReason, "", "`TEXT` that gives the reason, shown by signpost pool events")
 }
-
-// acceptLossFlag returns the flag that lets a command give content up. It has no environment variable, which would apply to every command.
-func acceptLossFlag(usage string) cli.Flag { return &cli.BoolFlag{Name: flagAcceptLoss, Usage: usage} }
 
 // poolChange holds the arguments and the client of a signpost pool command that requests a change from the assigner.
 type poolChange struct {
@@ -325,9 +325,6 @@ func explainText(s screen.Layout, x assigner.Explanation, now time.Time) string 
 		if p.Reads {
 			t.Line("  reads the chain for all replicas")
 		}
-		if p.Filling {
-			t.Line("  is fetching older ads")
-		}
 		if p.LastError != "" {
 			t.Line("  last error: %s", text.Cause(p.LastError))
 		}
@@ -387,7 +384,7 @@ func adviceText(_ screen.Layout, a assigner.Advice) string {
 		text.Count(a.Owned, "publisher"), humanize.Comma(int64(a.Held)))
 	if a.Fetched > 0 {
 		t.Line(
-			"Other indexers would fetch the content of %s, a download of at most %s.",
+			"Other indexers would copy the content of %s, at most %s.",
 			text.Count(a.Fetched, "publisher"), humanize.IBytes(uint64(max(a.Bytes, 0))))
 	} else {
 		t.Line("Other indexers already have all of its content.")

@@ -214,7 +214,7 @@ func TestPoolHistoryHasStatesWithTheirTimes(t *testing.T) {
 func TestPoolAdviceSaysWhatADrainCosts(t *testing.T) {
 	for answer, want := range map[string][]string{
 		fmt.Sprintf(`{"Indexer":%q,"Admin":"http://a:3","Owned":1200,"Held":3,"Fetched":7,"Bytes":2147483648,"FullDays":290}`, idA): {
-			"without indexer " + idA + " at http://a:3.", "1,200 publishers", "of 7 publishers, a download of at most 2.0 GiB", "290 days"},
+			"without indexer " + idA + " at http://a:3.", "1,200 publishers", "of 7 publishers, at most 2.0 GiB", "290 days"},
 		`{"Why":"no indexer has room"}`: {"The assigner advises keeping all indexers: no indexer has room."},
 	} {
 		url, _ := servePool(t, map[string]string{"/signpost/v1/pool/advice": answer})

@@ -8,7 +8,6 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/assigner"
 	"github.com/signpost-index/signpost/internal/base/advice"
-	"github.com/signpost-index/signpost/internal/cluster/protocol"
 )
 
 const (
@@ -19,13 +18,13 @@ const (
 
 func wishClean(w *poolChange) (assigner.Done, error) {
 	done, err := w.client.Clean(w.ctx, w.Bool(flagDryRun), w.why)
-	if err != nil || done.DryRun || !protocol.Segments {
+	if err != nil || done.DryRun {
 		return done, err
 	}
 	return awaitDrops(w, done)
 }
 
-// awaitDrops waits until a pool that has segments has dropped its surplus. started is the assigner's description of that surplus.
+// awaitDrops waits until the pool has dropped its surplus. started is the assigner's description of that surplus.
 func awaitDrops(w *poolChange, started assigner.Done) (assigner.Done, error) {
 	var last []admin.Transfer
 	var changed time.Time // zero until there has been a drop to wait for

@@ -12,7 +12,6 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/signpost-index/signpost/api"
-	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/api/health"
 	"github.com/signpost-index/signpost/assigner"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/screen"
@@ -20,7 +19,6 @@ import (
 	"github.com/signpost-index/signpost/internal/base/text"
 	"github.com/signpost-index/signpost/internal/cluster/checkin"
 	"github.com/signpost-index/signpost/internal/cluster/lost"
-	"github.com/signpost-index/signpost/internal/cluster/protocol"
 	"github.com/signpost-index/signpost/internal/features/poolpage"
 	"github.com/signpost-index/signpost/internal/replicas/judge"
 )
@@ -258,9 +256,6 @@ func waitingLine(m assigner.Member) string {
 
 // progressLines formats the progress of an indexer's drain, and of the copies to it.
 func progressLines(m assigner.Member) string {
-	if !protocol.Segments {
-		return copyLines(m.Copies)
-	}
 	var t screen.Text
 	if m.Drain.Bytes > 0 {
 		t.Line("draining   %s: other indexers have %s", text.Host(m.Admin), m.Drain)
@@ -269,19 +264,6 @@ func progressLines(m assigner.Member) string {
 		t.Line("copying    to %s: %s", text.Host(m.Admin), m.Incoming)
 	}
 	return t.String()
-}
-
-// copyLines formats one line for each running transfer between indexers.
-func copyLines(copies []admin.Copy) (lines string) {
-	for _, c := range copies {
-		left := ""
-		if c.SecondsLeft > 0 {
-			left = ", " + fullIn(&c.SecondsLeft) + " left"
-		}
-		lines += fmt.Sprintf("copying    %s from %s to %s: %.0f %%%s\n", text.Count(c.Publishers, "publisher"),
-			c.From, c.To, 100*c.Done, left)
-	}
-	return lines
 }
 
 // intentLines formats one line for each change that operators have requested (each intent).

@@ -26,8 +26,6 @@ import (
 
 const flagWholePool = "whole-pool"
 
-var errOldAssigner = errors.New("the assigner's release does not support this for the whole pool; upgrade it, and repeat the command")
-
 // wholePoolFlag has no environment variable, because each deletion for the whole pool must be requested explicitly.
 func wholePoolFlag() cli.Flag {
 	return &cli.BoolFlag{Name: flagWholePool, Usage: "block the provider in the whole pool, and delete its content on every member"}
@@ -63,18 +61,14 @@ type indexerChange = func(*cli.Context, *admin.Client) (string, error)
 
 // changePolicy runs an action of assigner.Client.ChangeProvider, or atIndexer if the command names one indexer.
 func changePolicy(c *cli.Context, action string, atIndexer indexerChange) error {
-	client, page, err := addressedPool(c)
+	client, _, err := addressedPool(c)
 	switch {
 	case err != nil:
 		return err
 	case client == nil:
 		return changeOneIndexer(c, atIndexer, "")
-	case page.Settings != nil:
-		return changeProvider(c, client, action)
-	case unnamedMember(c) != nil:
-		return changeOneIndexer(c, atIndexer, ": "+errOldAssigner.Error())
 	}
-	return errOldAssigner
+	return changeProvider(c, client, action)
 }
 
 // changeOneIndexer is like tellIndexer. If the indexer has other members beside it, the result says that they are unchanged, followed by
@@ -119,7 +113,7 @@ func runRemoveProvider(c *cli.Context) error {
 		}
 		return err
 	}
-	client, page, err := addressedPool(c)
+	client, _, err := addressedPool(c)
 	switch {
 	case err != nil:
 		return err
@@ -130,8 +124,6 @@ func runRemoveProvider(c *cli.Context) error {
 		return changeOneIndexer(c, removeProviderAtIndexer, hint)
 	case !c.Bool(flagWholePool):
 		return misused("--%s names an assigner: add --%s to delete the provider on all members", flagAdmin, flagWholePool)
-	case page.Settings == nil:
-		return errOldAssigner
 	}
 	return changeProvider(c, client, "delete")
 }

@@ -37,7 +37,7 @@ func tasksCommand() *cli.Command {
 			return w.client.ChangeTask(w.ctx, w.args[0], do, indexer, w.why)
 		}
 	}
-	cmd := askCommand("tasks", "show upgrades, re-indexes, drains and backfills; pause, retry or end them", "",
+	cmd := askCommand("tasks", "show upgrades, re-indexes, drains and copies; pause, retry or end them", "",
 		"tasks\n  signpost pool tasks pause upgrade-3", showAction((*assigner.Client).Tasks, taskLines))
 	cmd.Subcommands = []*cli.Command{
 		changeCommand("pause", "pause a task, so that it starts no further steps", "TASK", "tasks pause upgrade-3", change("pause")),
@@ -62,7 +62,7 @@ func taskLines(_ screen.Layout, p assigner.TasksPage) string {
 		}
 	}
 	if len(p.Tasks) == 0 {
-		out.Line("no upgrade, re-index, drain or backfill is in progress")
+		out.Line("no upgrade, re-index, drain or copy is in progress")
 	}
 	if !p.Kept {
 		out.Line("Only the indexers store upgrades and re-indexes: the assigner has no --intents file.")

@@ -41,7 +41,8 @@ func adCommand() *cli.Command {
 			"  signpost ad requeue baguqeera...\n\n" +
 			"The first command lists the advertisements that are waiting, and why.\n" +
 			"doc/manual/troubleshooting.md says what you can do about them.\n\n" +
-			"With --data, these commands find the publisher's indexers, unless --admin names one.",
+			"In a pool, these commands affect all replicas. With --data, they go to the indexer that reads\n" +
+			"the publisher's chain. If you give --admin, it must name an owner of the publisher.",
 		Subcommands: []*cli.Command{
 			nodeCommand("requeue", "retry a rejected advertisement", "CID",
 				"ad requeue baguqeera...\n\n"+
@@ -51,7 +52,7 @@ func adCommand() *cli.Command {
 					"If you skip a gap, the chain is treated as starting after it.", tellIndexer(runSkip),
 				stringFlag(flagPublisher, "", "`PEERID` of the chain's publisher (required)"),
 				stringFlag(flagReason, "", "`TEXT` that gives the reason; the indexer stores it with the advertisement"),
-				acceptLossFlag("skip a gap even if another replica cannot be merged first, and give up what only that replica has")),
+				&cli.BoolFlag{Name: flagAcceptLoss, Hidden: true, Usage: "has no effect; accepted for existing scripts"}),
 			nodeCommand("resync", "reprocess a publisher's advertisements", "PEERID",
 				"ad resync --depth 100 12D3KooW...\n\n"+
 					"It fetches all entries again. A change of the policy does not need it.", tellIndexer(runResync),
@@ -87,12 +88,7 @@ func runSkip(c *cli.Context, client *admin.Client) (string, error) {
 		return "", err
 	}
 	reason := cmp.Or(c.String(flagReason), "skipped by an operator")
-	where, err := changeAt(targets, func(t target) error {
-		if c.Bool(flagAcceptLoss) {
-			return t.SkipAcceptingLoss(c.Context, publisher, ad, reason)
-		}
-		return t.Skip(c.Context, publisher, ad, reason)
-	})
+	where, err := changeAt(targets, func(t target) error { return t.Skip(c.Context, publisher, ad, reason) })
 	return ad.String() + " is skipped" + where, err
 }
 
@@ -104,9 +100,6 @@ func runResync(c *cli.Context, client *admin.Client) (string, error) {
 	publisher, targets, err := publisherTargets(c, client, c.Args().First())
 	if err != nil {
 		return "", err
-	}
-	if depth > 0 {
-		targets = ownersAmong(targets)
 	}
 	where, err := changeAt(targets, func(t target) error {
 		return t.Sync(c.Context, publisher, admin.SyncOptions{Depth: depth, Resync: true})

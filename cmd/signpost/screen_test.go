@@ -15,6 +15,7 @@ import (
 	"github.com/signpost-index/signpost/api/find"
 	"github.com/signpost-index/signpost/assigner"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/screen"
+	"github.com/signpost-index/signpost/internal/features/poolpage"
 	"github.com/signpost-index/signpost/internal/replicas/judge"
 )
 
@@ -30,12 +31,15 @@ func TestTablesFitATerminal(t *testing.T) {
 	wish := assigner.Wish{Since: now.Add(-time.Hour), By: "root", Reason: "its disk makes noises that no disk should make"}
 	step := assigner.PlannedStep{Kind: "handoff", Publisher: a, Indexer: b, From: a, Why: "its owner is frozen, and another indexer has room"}
 	event := assigner.Event{Seq: 12345, Time: now, Kind: "operator", Publisher: a, From: b, Text: "indexer " + idB + " is drained", Error: refused}
+	moved := assigner.Member{}.Drain
+	moved.Bytes, moved.DoneBytes, moved.SecondsLeft = 4<<40, 1<<40, 90000
 	for name, text := range map[string]string{
 		"pool list": memberTable(s, assigner.PoolPage{Members: []assigner.Member{
 			{ID: a, Admin: "http://signpost-indexer-0.signpost:3002", State: assigner.StateDraining, Publishers: 123456, Owned: 65432, Usage: 12.5,
 				FreezeSeconds: &full, MultihashesPerSecond: 0.5702, PendingAds: 12345, Error: refused,
-				Copies: []admin.Copy{{From: b, To: a, Publishers: 12345, Done: 0.5, SecondsLeft: full}}},
-			{Admin: "http://b:3002", State: assigner.StateUnknown, Usage: -1, Error: refused}}}, "1 critical, 2 warnings"),
+				Drain: moved, Incoming: moved},
+			{Admin: "http://b:3002", State: assigner.StateUnknown, Usage: -1, Error: refused}},
+			Worst: []poolpage.Publisher{{ID: a, Standing: judge.Judgement{State: judge.Failing}, Lag: 12345}}}, "1 critical, 2 warnings"),
 		"wishes": intentLines(s, assigner.IntentsPage{Intents: assigner.Intents{Drains: []assigner.Drain{{Indexer: a, Wish: wish}},
 			Pins: []assigner.Pin{{Publisher: a, Indexers: []peer.ID{a, b}}}}}, now),
 		"publishers": publisherTable(s, []admin.Publisher{{ID: a, State: "inactive", LastContact: now.Add(-50 * time.Minute), LastAd: ad.String(), Pending: 12345,
@@ -45,7 +49,7 @@ func TestTablesFitATerminal(t *testing.T) {
 		"find": resultTable(s, []find.ProviderResult{{ContextID: make([]byte, 64), Provider: &peer.AddrInfo{ID: a}}}),
 		"plan": planText(s, assigner.PlanPage{Steps: []assigner.PlannedStep{step}}),
 		"explain": explainText(s, assigner.Explanation{Publisher: a, Steps: []assigner.PlannedStep{step}, Places: []assigner.Place{{Indexer: b, Role: "owner",
-			Ranges: []admin.Range{{From: ad.String(), To: ad.String()}}, LastError: refused}}}, now),
+			Reads: true, LastError: refused}}}, now),
 		"events": eventLines(s, []assigner.Event{event}),
 		"tasks": taskLines(s, assigner.TasksPage{Tasks: []assigner.Task{{ID: "upgrade-3", State: assigner.TaskRunning, Wish: wish,
 			Steps: []assigner.TaskStep{{Indexer: a, State: assigner.StepAway, Since: now, Text: "waits until two others that answer have what it has"}}}}}),

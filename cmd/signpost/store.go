@@ -65,7 +65,8 @@ func storeCommand() *cli.Command {
 				})), boolFlag(flagForce, "proceed even if publishers are still syncing")),
 			providerCommand("remove-provider", "remove a provider and all its content", "PEERID",
 				"store remove-provider 12D3KooW...\n\n"+
-					"Without --whole-pool, this affects one indexer, which still ingests what the provider publishes\n"+
+					"A pool of several indexers requires --whole-pool, because the removal affects all replicas. That\n"+
+					"flag also blocks the provider. Without it, the indexer still ingests what the provider publishes\n"+
 					"later. To prevent that, block the provider first: signpost policy block.",
 				runRemoveProvider, wholePoolFlag(), reasonFlag()),
 			removeUnfollowedCommand(),

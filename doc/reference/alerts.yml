@@ -102,15 +102,6 @@ groups:
           doc: doc/reference/health.md#store-slow
           summary: "commits take more than 5 seconds to reach the disk"
           remedy: "find out what else is using the disk, or move the store to a faster one"
-      - alert: SignpostStoreInconsistent
-        expr: signpost_health_condition{code="store-inconsistent"} == 1
-        for: 2m
-        labels: {severity: warning}
-        annotations:
-          code: store-inconsistent
-          doc: doc/reference/health.md#store-inconsistent
-          summary: "the store has detected a change that makes a publisher's ranges inconsistent"
-          remedy: "report the detail as a bug; if the publisher's content is incomplete, resync it"
       # An indexer also reports the next three conditions for dead and broken publishers, which
       # are normal. The alerts stay silent while an assigner says that those are the only cause.
       # If this Prometheus also scrapes other pools or standalone indexers, add a label that
@@ -383,8 +374,8 @@ groups:
         annotations:
           code: replica-behind
           doc: doc/reference/health.md#replica-behind
-          summary: "some replicas are behind another one, and are not catching up"
-          remedy: "check that the indexer reaches the publisher and the other indexers; if the replicas cannot be merged, discard one; for the exact command, run signpost health"
+          summary: "some replicas have not applied a publisher's newest changes, and are not catching up"
+          remedy: "check that the indexer reaches the other indexers, and check its disk; until it catches up, it may return removed content"
       - alert: SignpostZoneAtRisk
         expr: signpost_health_condition{code="zone-at-risk"} == 1 unless signpost_health_condition{severity="info"}
         for: 2m
@@ -401,8 +392,8 @@ groups:
         annotations:
           code: policy-differs
           doc: doc/reference/health.md#policy-differs
-          summary: "the members of the pool apply different policies or denylists"
-          remedy: "repeat the rules of single indexers for the whole pool, and give all members the same denylist"
+          summary: "the members of the pool have different policies, denylists, quotas or mirrors"
+          remedy: "repeat the rules of single indexers for the whole pool, and give all members the same denylist, quotas and --mirror"
       - alert: SignpostJournalFailed
         expr: signpost_health_condition{code="journal-failed"} == 1
         for: 1m

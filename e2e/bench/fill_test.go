@@ -2,6 +2,7 @@ package bench
 
 import (
 	"encoding/binary"
+	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
@@ -12,6 +13,8 @@ import (
 	"github.com/multiformats/go-multihash"
 
 	"github.com/signpost-index/signpost/e2e/internal/harness"
+	"github.com/signpost-index/signpost/internal/content/facts"
+	"github.com/signpost-index/signpost/internal/testutil/storefill"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -50,11 +53,13 @@ func fillChain(
 	}
 	// Put does not retain its argument, so all chunks share one buffer.
 	buffer := make([]multihash.Multihash, fillChunk)
-	var prev store.AdRef
+	chain := storefill.NewChain(publisher, provider)
 	for first := 0; first < n; first += fillAd {
-		ad := store.AdRef{Ad: cid.NewCidV1(cid.DagJSON, appendNumbered(nil, node, 1<<35+first)), Prev: prev.Ad, Pos: prev.Pos + 1}
-		w, err := s.Begin(store.Ad{AdRef: ad, Publisher: publisher, Provider: provider, ContextID: ad.Ad.Bytes(),
-			Metadata: harness.Bitswap})
+		ad := chain.Next(facts.Addition, fmt.Sprint(node, " ", first), string(harness.Bitswap))
+		if err := storefill.Record(s.Reader, publisher, ad); err != nil {
+			t.Fatal(err)
+		}
+		w, err := s.Reader.Begin(publisher, ad.CID)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -70,15 +75,16 @@ func fillChain(
 				t.Fatal(err)
 			}
 		}
-		if _, err := w.Commit(store.Effect{Kind: store.EffectContent, Verdict: store.Applied}); err != nil {
+		err = w.Commit()
+		w.Close()
+		if err != nil {
 			t.Fatal(err)
 		}
-		prev = ad
 	}
 	if err := s.Close(); err != nil {
 		t.Fatal(err)
 	}
-	return sample, prev.Ad
+	return sample, chain.Head
 }
 
 // appendNumbered appends the k-th synthetic multihash to dst. Each value of node, which numbers an indexer, gives a different sequence of

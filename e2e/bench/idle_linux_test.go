@@ -22,6 +22,8 @@ import (
 
 	"github.com/signpost-index/signpost/api/health"
 	"github.com/signpost-index/signpost/e2e/internal/harness"
+	"github.com/signpost-index/signpost/internal/content/facts"
+	"github.com/signpost-index/signpost/internal/testutil/storefill"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -144,10 +146,9 @@ func (p *idlePool) prepareStores(t *testing.T, dir string, secret []byte) {
 		c, mh := &harness.Chain{Key: harness.KeyOf(t, name)}, harness.Multihashes(name, 1)[0]
 		id, err := peer.IDFromPrivateKey(c.Key)
 		addr := harness.AddrOf(t, fmt.Sprint(server.URL, "/", n)).String()
-		for _, i := range []int{n % idleIndexers, (n + 1) % idleIndexers} {
-			owned[i] = append(owned[i], id)
-			err = errors.Join(err, storeOneAd(stores[i], id, addr, mh))
-		}
+		i := n % idleIndexers // the pool adds the second replica
+		owned[i] = append(owned[i], id)
+		err = errors.Join(err, storeOneAd(stores[i], id, addr, mh))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -162,20 +163,10 @@ func (p *idlePool) prepareStores(t *testing.T, dir string, secret []byte) {
 
 // storeOneAd stores a chain of one advertisement with one multihash. The advertisement's CID has the same multihash.
 func storeOneAd(s *store.Store, publisher peer.ID, addr string, mh multihash.Multihash) error {
-	w, err := s.Begin(store.Ad{
-		AdRef: store.AdRef{Ad: harness.Raw(mh), Pos: 1 << 32}, Publisher: publisher, Provider: publisher,
-		ContextID: []byte("only"), Metadata: harness.Bitswap,
-	})
-	if err != nil {
-		return err
-	}
-	defer w.Abort()
-	if err := w.Put([]multihash.Multihash{mh}); err != nil {
-		return err
-	}
-	provider := &store.ProviderUpdate{Addrs: []string{harness.ProviderAddr}, PublisherAddrs: []string{addr}}
-	_, err = w.Commit(store.Effect{Kind: store.EffectContent, Verdict: store.Applied, Provider: provider})
-	return err
+	chain := storefill.Chain{Publisher: publisher, Provider: publisher, Addrs: []string{harness.ProviderAddr}}
+	ad := chain.Next(facts.Addition, "only", string(harness.Bitswap))
+	ad.CID = harness.Raw(mh)
+	return errors.Join(storefill.Apply(s.Reader, publisher, ad, mh), s.SetPublisherAddrs(publisher, []string{addr}))
 }
 
 // counted starts a TCP proxy for url and returns the proxy's URL. The proxy adds the number of bytes that it forwards to p.traffic.

@@ -19,11 +19,12 @@ import (
 	"testing"
 	"time"
 
-	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
 	"github.com/multiformats/go-multihash"
 
 	"github.com/signpost-index/signpost/e2e/internal/harness"
+	"github.com/signpost-index/signpost/internal/content/facts"
+	"github.com/signpost-index/signpost/internal/testutil/storefill"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -384,19 +385,11 @@ func measurePopularStore(t *testing.T, table *sideTable) {
 		}
 		runtime.GC()
 		before := harness.OwnCPU(t)
-		var last store.AdRef
-		for _, kind := range []store.EffectKind{store.EffectContent, store.EffectRemove} {
+		chain := storefill.NewChain("publisher", "provider")
+		for _, kind := range []facts.Kind{facts.Addition, facts.Removal} {
 			for i, mh := range own {
-				last = store.AdRef{Ad: cid.NewCidV1(uint64(kind), mh), Prev: last.Ad, Pos: last.Pos + 1}
-				w, err := s.Begin(store.Ad{AdRef: last, Publisher: "publisher", Provider: "provider", ContextID: mh,
-					Metadata: harness.Bitswap})
-				if err == nil && kind == store.EffectContent {
-					err = w.Put([]multihash.Multihash{mh, other[i*(1-popular)]})
-				}
-				if err == nil {
-					_, err = w.Commit(store.Effect{Kind: kind, Verdict: store.Applied})
-				}
-				if err != nil {
+				ad := chain.Next(kind, string(mh), string(harness.Bitswap))
+				if err := storefill.Apply(s.Reader, chain.Publisher, ad, mh, other[i*(1-popular)]); err != nil {
 					t.Fatal(err)
 				}
 			}

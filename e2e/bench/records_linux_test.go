@@ -12,13 +12,13 @@ import (
 	"testing"
 	"time"
 
-	"github.com/ipfs/go-cid"
 	"github.com/multiformats/go-multihash"
 
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/e2e/internal/harness"
 	"github.com/signpost-index/signpost/internal/base/secretfile"
 	"github.com/signpost-index/signpost/internal/serve/membership"
+	"github.com/signpost-index/signpost/internal/testutil/storefill"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -106,53 +106,22 @@ func (b *recordsBench) fill(name string) {
 	s, err := store.Open(store.Config{Dir: filepath.Join(data, "store"), Secret: secret, MemoryBytes: 2 << 30})
 	b.must(err)
 	var sample []multihash.Multihash
+	additions := storefill.NewChain(b.adder.ID, b.adder.ID)
 	for n := 1; n <= b.records; n++ {
 		mh := appendNumbered(nil, 0, n)
-		b.must(applyNumbered(s, b.adder, 1, n, store.EffectContent, mh))
+		additions.Add(b.t, s.Reader, string(mh), string(harness.Bitswap), mh)
 		if n%100 == 0 {
 			sample = append(sample, mh)
 		}
 	}
-	// A first walk applies the newest removals first, so that each of them leaves a tombstone.
-	removals := b.records * 2 / 5
-	for n := removals; n > 0; n-- {
-		b.must(applyNumbered(s, b.remover, 2, n, store.EffectRemove))
+	removals, remover := b.records*2/5, storefill.NewChain(b.remover.ID, b.remover.ID)
+	for n := range removals {
+		remover.Remove(b.t, s.Reader, fmt.Sprint(n))
 	}
-	b.adder.Head, b.remover.Head = numberedAd(1, b.records), numberedAd(2, removals)
-	harness.Within(b.t, operationLimit, "the checkpoint has passed the removals", func() error {
-		if left := s.ProgressSummary(b.remover.ID).AppliedCount; left > 0 {
-			return fmt.Errorf("%d are left", left)
-		}
-		return nil
-	})
+	b.adder.Head, b.remover.Head = additions.Head, remover.Head
 	b.must(s.Close())
 	b.stocks = []stock{{b.adder.ID, sample}}
 	b.t.Logf("stored %d records and %d removals in %v", b.records, removals, time.Since(began).Round(time.Second))
-}
-
-// numberedAd returns the CID of advertisement n of a synthetic chain. The first one is number 1.
-func numberedAd(chain, n int) cid.Cid {
-	if n == 0 {
-		return cid.Undef
-	}
-	return cid.NewCidV1(cid.DagJSON, appendNumbered(nil, chain, n))
-}
-
-// applyNumbered applies advertisement n of a synthetic chain, which has its own context.
-func applyNumbered(s *store.Store, of *harness.Ledger, chain, n int, kind store.EffectKind, mhs ...multihash.Multihash) error {
-	ref := store.AdRef{Ad: numberedAd(chain, n), Prev: numberedAd(chain, n-1), Pos: store.Position(n)}
-	w, err := s.Begin(store.Ad{AdRef: ref, Publisher: of.ID, Provider: of.ID, ContextID: ref.Ad.Bytes(), Metadata: harness.Bitswap})
-	if err != nil {
-		return err
-	}
-	defer w.Abort()
-	if len(mhs) > 0 {
-		if err := w.Put(mhs); err != nil {
-			return err
-		}
-	}
-	_, err = w.Commit(store.Effect{Kind: kind, Verdict: store.Applied})
-	return err
 }
 
 func (b *recordsBench) must(err error) {

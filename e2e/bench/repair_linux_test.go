@@ -31,18 +31,15 @@ const (
 	repairWindow = 20 * time.Second
 	warmUpWindow = 3 * time.Second
 
-	// An indexer logs recentFetched after it has fetched ads from another replica's cache of recent blocks. It logs mergeFinished after it
-	// has merged another replica into its store, and scrubFinished after it has scrubbed its store (checked all data for corruption).
-	recentFetched = "fetched ads from another replica"
-	mergeFinished = "merged another replica"
+	// An indexer logs scrubFinished after it has checked all of its data for corruption.
 	scrubFinished = "scrubbed the store"
 )
 
 // TestBenchRepair measures what repairs and scrubs cost in a pool of two replicas. It runs only with SIGNPOST_BENCH=1.
 // SIGNPOST_BENCH_REPAIR_MHS is the number of multihashes in each replica.
 //
-// The targets are that recently missed ads are repaired within 30 s, and that neither a merge nor a scrub more than doubles the p99
-// latency of lookups. These figures depend on the machine, so the benchmark reports them but does not enforce them.
+// The target is that neither a copy nor a scrub more than doubles the p99 latency of lookups. That figure depends on the machine, so the
+// benchmark reports it but does not enforce it.
 func TestBenchRepair(t *testing.T) {
 	if os.Getenv("SIGNPOST_BENCH") != "1" {
 		t.Skip("SIGNPOST_BENCH=1 is not set")
@@ -53,9 +50,8 @@ func TestBenchRepair(t *testing.T) {
 	}
 	b := startRepairBench(t, mhs)
 	defer func() { t.Logf("%d multihashes in each replica:\n%s", mhs, &b.table) }()
-	b.measureRecent()
 	b.measureScrub()
-	b.measureMerge()
+	b.measureCopy()
 }
 
 // repairBench is a pool of two indexers, called source and target, that start with equal stores. The target misses advertisements, and is
@@ -130,25 +126,6 @@ func compactStore(t *testing.T, data, secretFile string) {
 	}
 }
 
-// measureRecent measures a repair in which the target fetches the missed ads from the source's cache of recent blocks. No lookups run
-// during the repair.
-func (b *repairBench) measureRecent() {
-	idle := b.startCosts("idle pool")
-	<-time.After(5 * time.Second)
-	idle()
-
-	missed := b.missAds("recent")
-	b.target.Restart()
-	done := b.startCosts("recent difference")
-	b.awaitRepair(missed, func() {})
-	done()
-	missed.Want.MustFind(b.t, b.target.Find, "after the repair")
-	b.awaitSteady()
-	if !strings.Contains(b.target.Log(), recentFetched) {
-		b.t.Errorf("the target did not log %q, so the repair did not use the recent blocks", recentFetched)
-	}
-}
-
 // measureScrub measures lookups while both indexers scrub continuously.
 func (b *repairBench) measureScrub() {
 	before := b.measureWindow("before the scrub")
@@ -162,38 +139,31 @@ func (b *repairBench) measureScrub() {
 	b.addRatios("scrub", before, during, b.measureWindow("after the scrub"))
 }
 
-// measureMerge deletes the source's cache of recent blocks, so that the target has to merge the source's replica to get the missed ads.
-// It measures that merge, and the latency of lookups during it.
-func (b *repairBench) measureMerge() {
-	before := b.measureWindow("before the merge")
+// measureCopy measures how the target copies the ads that it has missed, and the latency of lookups meanwhile.
+func (b *repairBench) measureCopy() {
+	before := b.measureWindow("before the copy")
 	missed := b.missAds("old")
-	b.source.Stop()
-	if err := os.RemoveAll(filepath.Join(b.source.Dir, "recent")); err != nil {
-		b.t.Fatal(err)
-	}
+	b.source.Stop() // this empties its spool, so the target needs a scan of its postings
 	b.source.Restart()
 	harness.Eventually(b.t, "the source is healthy", func() error { return harness.CheckHealthy(b.source.Find) })
 
 	b.target.Restart()
 	done := b.startCosts("old difference, with lookups")
-	stop, merging := b.startLookups("until the merge starts"), false
+	stop, copying := b.startLookups("until the copy starts"), false
 	b.awaitRepair(missed, func() {
-		if !merging && b.targetIsCopying() {
+		if !copying && b.targetIsCopying() {
 			stop()
-			stop, merging = b.startLookups("during the merge"), true
+			stop, copying = b.startLookups("during the copy"), true
 		}
 	})
 	during := stop()
 	done()
 	missed.Want.MustFind(b.t, b.target.Find, "after the repair")
-	if !merging {
-		b.t.Fatal("the target has not merged, or has finished between two polls; try more multihashes")
+	if !copying {
+		b.t.Fatal("the target has not copied, or has finished between two polls; try more multihashes")
 	}
 	b.awaitSteady()
-	if !strings.Contains(b.target.Log(), mergeFinished) {
-		b.t.Errorf("the target did not log %q, so the repair was no merge", mergeFinished)
-	}
-	b.addRatios("merge", before, during, b.measureWindow("after the merge"))
+	b.addRatios("copy", before, during, b.measureWindow("after the copy"))
 }
 
 // missAds makes the target miss advertisements, and returns their publisher. It kills the target, publishes repairAds advertisements to
@@ -332,7 +302,7 @@ func (b *repairBench) measureWindow(name string) loadFigures {
 	return stop()
 }
 
-// addRatios adds the latencies during a scrub or merge to the table, relative to the latencies before it and to those after it. The
+// addRatios adds the latencies during a scrub or copy to the table, relative to the latencies before it and to those after it. The
 // difference between the two ratios shows the measurement noise.
 func (b *repairBench) addRatios(work string, before, during, after loadFigures) {
 	for _, percent := range []float64{50, 99} {

@@ -16,6 +16,8 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/e2e/internal/harness"
+	"github.com/signpost-index/signpost/internal/content/facts"
+	"github.com/signpost-index/signpost/internal/testutil/storefill"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -97,14 +99,12 @@ func storePublisher(t *testing.T, s *store.Store, url string, n int) ([]byte, er
 	if err != nil {
 		return nil, err
 	}
-	ad := harness.Raw(harness.Multihashes(name, 1)[0])
-	w, err := s.Begin(store.Ad{AdRef: store.AdRef{Ad: ad, Pos: 1 << 32}, Publisher: id, Provider: id})
-	if err != nil {
+	chain := storefill.Chain{Publisher: id, Provider: id, Addrs: []string{harness.ProviderAddr}}
+	if err := storefill.Record(s.Reader, id, chain.Next(facts.Neutral, "", "")); err != nil {
 		return nil, err
 	}
-	provider := &store.ProviderUpdate{Addrs: []string{harness.ProviderAddr}, PublisherAddrs: []string{harness.AddrOf(t, url).String()}}
-	if _, err := w.Commit(store.Effect{Verdict: store.Applied, Provider: provider}); err != nil {
+	if err := s.SetPublisherAddrs(id, []string{harness.AddrOf(t, url).String()}); err != nil {
 		return nil, err
 	}
-	return harness.RenderHead(t, c, ad).Body, nil
+	return harness.RenderHead(t, c, chain.Head).Body, nil
 }

@@ -3,7 +3,6 @@ package bench
 import (
 	"fmt"
 	"os"
-	"path/filepath"
 	"slices"
 	"strconv"
 	"testing"
@@ -14,7 +13,7 @@ import (
 
 const (
 	writesAdSize = 2000
-	// writesSettle exceeds the time after which an indexer writes its recent blocks for a replica that seems to have stalled.
+	// writesSettle is the time that the daemons get to finish their writes in the background.
 	writesSettle = 15 * time.Second
 )
 
@@ -128,25 +127,15 @@ func (b *writesBench) written(p *harness.Process) float64 {
 	return float64(harness.ProcNumber(b.t, p, "io", "write_bytes:"))
 }
 
-// recentBytes returns the disk use of the machines' recent blocks.
-func (b *writesBench) recentBytes(machines ...*harness.Served) (bytes int64) {
-	for _, s := range machines {
-		bytes += harness.DiskUse(b.t, filepath.Join(s.Dir, "recent"))
-	}
-	return bytes
-}
-
 // writtenPerReplica returns the bytes that each system has written, in the order of urls.
 func (b *writesBench) writtenPerReplica() [3]float64 {
 	pair := b.written(b.first.Process) + b.written(b.second.Process)
 	return [3]float64{b.written(b.standalone.Process), b.written(b.single.Process), pair / 2}
 }
 
-// report logs the bytes that each system has written, and checks their targets. It adds the recent blocks that the pool writes late.
+// report logs the bytes that each system has written, and checks their targets.
 func (b *writesBench) report(bytes [3]float64) {
-	early := b.recentBytes(b.first, b.second)
 	b.awaitReplicas(b.first)
-	bytes[2] += float64(b.recentBytes(b.first, b.second)-early) / 2
 	for n := range bytes {
 		bytes[n] /= float64(b.ads * writesAdSize)
 	}
@@ -154,8 +143,8 @@ func (b *writesBench) report(bytes [3]float64) {
 		b.t.Skip("the file system does not count writes; set TMPDIR to a directory on a disk")
 	}
 	one, two := bytes[1]/bytes[0], bytes[2]/bytes[0]
-	b.t.Logf("bytes per multihash: standalone %.1f, one machine %.1f (%.2f times), each of two %.1f (%.2f times); recent/ has %d bytes",
-		bytes[0], bytes[1], one, bytes[2], two, b.recentBytes(b.single, b.first, b.second))
+	b.t.Logf("bytes per multihash: standalone %.1f, one machine %.1f (%.2f times), each of two %.1f (%.2f times)",
+		bytes[0], bytes[1], one, bytes[2], two)
 	if one > 1.2 || two > 2 {
 		b.t.Errorf("got the ratios %.2f and %.2f, want at most 1.2 and 2", one, two)
 	}
@@ -165,6 +154,5 @@ func (b *writesBench) report(bytes [3]float64) {
 func (b *writesBench) measureJoin() {
 	late := b.join("late", b.single)
 	b.awaitReplicas(b.single)
-	b.t.Logf("a machine that joins later: %.1f bytes per multihash; recent/ has %d bytes",
-		b.written(late.Process)/float64(b.ads*writesAdSize), b.recentBytes(b.single, late))
+	b.t.Logf("a machine that joins later: %.1f bytes per multihash", b.written(late.Process)/float64(b.ads*writesAdSize))
 }

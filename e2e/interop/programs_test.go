@@ -170,9 +170,8 @@ func (r ready) member() string {
 	return fmt.Sprintf("find=%s ingest=%s admin=%s", r.Find, r.Ingest, r.Admin)
 }
 
-// TestStoretheindexIsDrainedInOurPool drains a storetheindex to a Signpost indexer. With SIGNPOST_SOAK=1, it then drains in the other
-// direction, as an operator who rolls back would. Each drain must end when the target has all content, and only the target may sync
-// the chain afterwards. A drain takes 20 seconds, during which the assigner checks the progress of both indexers.
+// TestStoretheindexIsDrainedInOurPool drains a storetheindex to a Signpost indexer. The drain must end when the target has all content,
+// and only the target may sync the chain afterwards. It takes 20 seconds, during which the assigner checks the progress of both indexers.
 func TestStoretheindexIsDrainedInOurPool(t *testing.T) {
 	t.Parallel()
 	old := startStoretheindex(t, -1) // ignore the disk usage of the machine that runs the tests
@@ -209,11 +208,6 @@ func TestStoretheindexIsDrainedInOurPool(t *testing.T) {
 	if out := tell(t, "pool", "remove", old.ID, "--dry-run", "--admin", a.Admin); strings.Contains(string(out), "down") {
 		t.Errorf("removal says %s", out)
 	}
-	if os.Getenv("SIGNPOST_SOAK") == "" {
-		return
-	}
-	tell(t, "pool", "undrain", old.ID, "--admin", a.Admin)
-	drain(new, old, content{"third", multihashes("drained third", 30), overBitswap})
 }
 
 // TestStoretheindexRetriesFailedSync checks that the assigner makes a storetheindex retry a failed sync. On its own,

@@ -30,7 +30,7 @@ import (
 // named package.Type.
 var typed = []any{
 	admin.Status{}, admin.Assignment{}, admin.Handoff{}, admin.NodeStatus{}, admin.StoreStatus{}, admin.Reindexed{}, admin.Policy{},
-	admin.Publisher{}, admin.Polling{}, admin.Progress{}, admin.Checkpoint{}, admin.Roles{}, admin.Offer{}, admin.TakeOver{},
+	admin.Publisher{}, admin.Polling{}, admin.Progress{}, admin.Checkpoint{}, admin.Roles{},
 	admin.Outcome{}, admin.PoolMap{}, admin.Coverage{}, admin.Telemetry{},
 	poolstate.Copy{}, poolstate.Update{}, statelist.Entry{}, judge.Admission{},
 	assigner.PoolPage{}, assigner.Placement{}, assigner.Done{}, assigner.PlanPage{}, assigner.Explanation{}, assigner.IntentsPage{}, assigner.EventPage{}, assigner.PoolCoverage{}, assigner.TasksPage{}, assigner.Advice{},

@@ -4,7 +4,11 @@ import (
 	"bytes"
 	"encoding/json"
 	"fmt"
+	"go/ast"
+	"go/parser"
+	"go/token"
 	"os/exec"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -159,6 +163,9 @@ func TestPlacementComparesOnlyNumbers(t *testing.T) {
 	allowed := map[string][]string{
 		module + "/internal/replicas/placement": {module + "/internal/content/segment", "github.com/libp2p/go-libp2p/core/peer"},
 		module + "/internal/content/segment":    nil,
+		module + "/assigner/internal/plan": {
+			module + "/internal/replicas/placement", module + "/internal/content/segment", "github.com/libp2p/go-libp2p/core/peer",
+		},
 	}
 	for _, p := range listPackages(t, "..") {
 		libraries, isRestricted := allowed[p.ImportPath]
@@ -172,6 +179,38 @@ func TestPlacementComparesOnlyNumbers(t *testing.T) {
 	}
 	for missing := range allowed {
 		t.Errorf("%s does not exist", missing)
+	}
+}
+
+// TestOnlyForeignMembersAreComparedByCheckpoint checks the code that decides on placement, drains and coverage, but shares a package or a
+// type with code that knows advertisements. Only the planner's adapter for foreign members may look at their progress in a chain.
+func TestOnlyForeignMembersAreComparedByCheckpoint(t *testing.T) {
+	const adapter = "../assigner/internal/plan/foreign.go"
+	chainFields := []string{"Chain", "Mark", "Height", "Checkpoint", "Continued"}
+	for _, pattern := range []string{
+		"assigner/internal/plan/*.go", "assigner/internal/pool/leaving.go", "assigner/internal/pool/orders.go",
+		"assigner/internal/pool/progress.go", "assigner/internal/pool/waits.go", "assigner/internal/pool/workload.go",
+		"internal/replicas/holdings/*.go",
+	} {
+		files, err := filepath.Glob("../" + pattern)
+		if err != nil || len(files) == 0 {
+			t.Errorf("%s: got no files and the error %v", pattern, err)
+		}
+		for _, file := range files {
+			if file == adapter || strings.HasSuffix(file, "_test.go") {
+				continue
+			}
+			positions := token.NewFileSet()
+			syntax, err := parser.ParseFile(positions, file, nil, parser.SkipObjectResolution)
+			if err != nil {
+				t.Fatal(err)
+			}
+			for node := range ast.Preorder(syntax) {
+				if s, ok := node.(*ast.SelectorExpr); ok && slices.Contains(chainFields, s.Sel.Name) {
+					t.Errorf("%s uses %s; see doc/engineers/packages.md", positions.Position(s.Pos()), s.Sel.Name)
+				}
+			}
+		}
 	}
 }
 

@@ -29,7 +29,7 @@ var (
 	lookupCPU          = row{"CPU time per lookup, at full speed", "µs", compared}
 	peakMemory         = row{"peak memory", "MiB", compared}
 	diskPerEntry       = row{"total disk per entry", "bytes", compared}
-	indexPerEntry      = row{"the same without logs and recent blocks", "bytes", compared}
+	indexPerEntry      = row{"the same without write-ahead logs", "bytes", compared}
 
 	// The reference implementation can overload a small machine. A ratio of latencies would then only measure its queue.
 	findableP50 = row{"announce to findable, p50", "ms", uncompared}

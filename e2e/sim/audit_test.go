@@ -19,8 +19,7 @@ import (
 const (
 	// maxAgedRatio limits the space of an aged pool, relative to that of a new one.
 	maxAgedRatio = 1.3
-	// maxReportRatio is the limit for the size of a report for each range that the pool needs. A range has more fields after a handoff, and
-	// the new pool has had few of those.
+	// maxReportRatio is the limit for the size of a role's report, which has a line for each segment. A new pool has few of those.
 	maxReportRatio = 3
 	// slackDivisor gives the share of its quota that a store may use for its log, and for garbage that is too little to be reclaimed. That
 	// does not depend on history, and matters only because simulated machines are tiny.
@@ -39,14 +38,11 @@ func (w *world) audit() {
 				}
 			}
 		},
-		func() { w.grow(true) },
+		w.grow,
 		func() { w.awaitNone(w.healthDefects) },
 		func() {
 			fresh := w.footprintOfNewPool()
-			w.awaitNone(func() []violation {
-				w.logResult(w.primary().operator().Clean(w.ctx, false, assigner.Wish{}))
-				return slices.Concat(w.footprintDefects(fresh), w.leftovers())
-			})
+			w.awaitNone(func() []violation { return slices.Concat(w.footprintDefects(fresh), w.leftovers()) })
 		},
 		w.checkRestart,
 	}
@@ -108,9 +104,9 @@ func (w *world) explainsWarning(c health.Condition) bool {
 type footprint struct {
 	// storeBytes omits the ledger. excessBytes also omits each machine's slack.
 	storeBytes, excessBytes int64
-	// reportBytes is the size of the reports that assigners and frontends poll, and parts the number of ranges in them that the pool
-	// needs. Both omit the broken chains, whose reports describe their faults.
-	reportBytes, parts int
+	// reportBytes is the size of the reports that assigners and frontends poll, and roles the number of roles in them. Both omit
+	// the broken chains, whose reports describe their faults.
+	reportBytes, roles int
 }
 
 // footprint measures the running members. The caller must hold world.mu.
@@ -130,22 +126,10 @@ func (w *world) footprint() (f footprint) {
 			covered := slices.DeleteFunc(slices.Clone(coverage.Publishers), isOther)
 			encoded, _ := json.Marshal([]any{role, covered}) // the admin API encodes the same types
 			f.reportBytes += len(encoded)
-			f.parts += p.neededParts(role)
+			f.roles++
 		}
 	}
 	return f
-}
-
-// neededParts counts the ranges of a role that are open or have live content. Each role has at least one, because an indexer keeps its
-// newest range. The size of the pool limits the number of roles, however long its history is. The caller must hold world.mu.
-func (p *publisher) neededParts(role admin.PublisherRole) (parts int) {
-	isLive := func(a *ad) bool { return a == a.record.added && a.record.removal == nil }
-	for _, r := range slices.Concat(role.Ranges, role.Spans) {
-		if r.To == "" || slices.ContainsFunc(p.adsIn(r), isLive) {
-			parts++
-		}
-	}
-	return max(parts, 1)
 }
 
 // footprintOfNewPool gives contexts of the same sizes as the live ones to a new pool with the same machine sizes, and measures it.
@@ -167,7 +151,7 @@ func (w *world) footprintOfNewPool() (f footprint) {
 			fresh.publisher(r.publisher.name).add(len(r.multihashes))
 		}
 		fresh.announceAll()
-		fresh.grow(false)
+		fresh.grow()
 		fresh.locked(func() { f = fresh.footprint() })
 	})
 	if v, failed := fresh.newBug(); failed {
@@ -189,9 +173,9 @@ func (w *world) footprintDefects(fresh footprint) (defects []violation) {
 			aged.excessBytes, maxAgedRatio, fresh.storeBytes)
 		defects = append(defects, violation{property: agesLikeNew, text: text})
 	}
-	if aged.reportBytes*fresh.parts > maxReportRatio*fresh.reportBytes*aged.parts {
-		text := fmt.Sprintf("the reports have %d bytes for %d needed ranges, and those of a new pool %d for %d",
-			aged.reportBytes, aged.parts, fresh.reportBytes, fresh.parts)
+	if aged.reportBytes*fresh.roles > maxReportRatio*fresh.reportBytes*aged.roles {
+		text := fmt.Sprintf("the reports have %d bytes for %d roles, and those of a new pool %d for %d",
+			aged.reportBytes, aged.roles, fresh.reportBytes, fresh.roles)
 		defects = append(defects, violation{property: agesLikeNew, text: text})
 	}
 	return defects
@@ -228,16 +212,13 @@ func (w *world) leftovers() (defects []violation) {
 }
 
 // checkRestart restarts the member with the most entries, and checks that it repeats no work: it must neither write an entry nor fetch
-// a block again. It may fetch the advertisements that it records for the first time. It has only skimmed those while its quota was
-// full, and may have got room since.
+// a block again.
 func (w *world) checkRestart() {
 	var m *machine
 	w.locked(func() {
 		m = slices.MaxFunc(w.usages(), func(a, b usage) int { return int(a.store.Postings) - int(b.store.Postings) }).machine
 		w.faultlessSince = time.Time{} // the pool may have a single replica
 	})
-	var recordedBefore int
-	w.locked(func() { recordedBefore = m.recordedAds() })
 	m.stop()
 	m.start()
 	time.Sleep(restartObservedFor)
@@ -252,21 +233,8 @@ func (w *world) checkRestart() {
 			}
 		}
 	}
-	recorded := max(m.recordedAds()-recordedBefore, 0)
-	if written > 0 || fetched > recorded+len(w.publishers) { // it may fetch each head
-		text := fmt.Sprintf("has written %d entries and fetched %d blocks after a restart, to record %d advertisements",
-			written, fetched, recorded)
+	if written > 0 || fetched > len(w.publishers) { // it may fetch each head
+		text := fmt.Sprintf("has written %d entries and fetched %d blocks after a restart", written, fetched)
 		w.report(violation{property: agesLikeNew, machine: m, text: text})
 	}
-}
-
-// recordedAds returns the number of advertisements that a running indexer has recorded in its store. The caller must hold world.mu.
-func (m *machine) recordedAds() (ads int) {
-	for _, p := range m.w.publishers {
-		progress, err := m.proc.indexer.IngestOperator().Progress(context.Background(), p.id)
-		if err == nil { // it does not keep the other publishers
-			ads += len(p.adsIn(admin.Range{To: progress.Mark})) + progress.Above + progress.Pending
-		}
-	}
-	return ads
 }

@@ -102,7 +102,7 @@ func (w *world) observeBalancer() {
 				}
 				if err != nil && w.ctx.Err() == nil && w.mustServe(sent) {
 					text := "a lookup has failed without a fault: " + err.Error()
-					w.report(violation{property: plannedIsInvisible, text: text, known: w.explainOutage(err)})
+					w.report(violation{property: plannedIsInvisible, text: text})
 				}
 			})
 		})
@@ -139,11 +139,8 @@ func (w *world) lookUpThroughBalancer(round int) error {
 	for turn := range w.backends() {
 		err = errors.Join(err, w.balance(turn, func(m *machine) error {
 			resp, err := w.get(m.url(findPort) + "/multihash/" + uncached.B58String())
-			switch {
-			case err != nil || resp.status == http.StatusNotFound:
+			if err != nil || resp.status == http.StatusNotFound {
 				return err
-			case resp.status == http.StatusServiceUnavailable:
-				return &inconclusiveError{m, fmt.Sprintf("a miss returns 503: %s", resp.body)}
 			}
 			return fmt.Errorf("a miss returns %d: %s", resp.status, resp.body)
 		}))

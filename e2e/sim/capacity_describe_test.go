@@ -7,7 +7,7 @@ import (
 	"strings"
 )
 
-// describeIndexers returns each member's usage, roles and ranges, for the report of a failure. The line "has" comes from lookups in the
+// describeIndexers returns each member's usage, content and roles, for the report of a failure. The line "has" comes from lookups in the
 // store, and lists the heights of the advertisements whose content it finds. The line "role" is what the indexer tells the assigner.
 // The caller must hold world.mu.
 func (w *world) describeIndexers() string {
@@ -61,14 +61,14 @@ func (w *world) abbreviate(value any) string {
 	return strings.NewReplacer(`{"/":"`, "", `"}`, "", `"`, "", ",", " ").Replace(named)
 }
 
-// storedHeights returns the ranges of a chain whose content the indexer finds, such as "1-20 35-40". A range continues across
+// storedHeights returns the runs of a chain whose content the indexer finds, such as "1-20 35-40". A run continues across
 // advertisements that have no content, or whose content was removed. The caller must hold world.mu.
 func (m *machine) storedHeights(p *publisher) string {
-	var ranges []string
+	var runs []string
 	first, last := 0, 0
-	endRange := func() {
+	endRun := func() {
 		if first > 0 {
-			ranges = append(ranges, fmt.Sprintf("%d-%d", first, last))
+			runs = append(runs, fmt.Sprintf("%d-%d", first, last))
 		}
 		first = 0
 	}
@@ -81,9 +81,9 @@ func (m *machine) storedHeights(p *publisher) string {
 				first = last
 			}
 		case a.record.removal == nil:
-			endRange()
+			endRun()
 		}
 	}
-	endRange()
-	return strings.Join(ranges, " ")
+	endRun()
+	return strings.Join(runs, " ")
 }

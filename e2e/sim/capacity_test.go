@@ -220,7 +220,7 @@ func (w *world) watchCopies() {
 					stalledSince[m] = time.Now()
 				}
 				switch stalled := time.Since(stalledSince[m]); {
-				case stalled > misfitAfter && c.Multihashes > 0 && !w.hasIngestedSince(c.Since): // a merge of removals loads nothing
+				case stalled > misfitAfter && c.Multihashes > 0 && !w.hasIngestedSince(c.Since):
 					text := fmt.Sprintf("has frozen at %.0f %% of a copy, although nothing was ingested meanwhile", 100*c.Done)
 					w.report(violation{property: copiesFit, machine: m, text: text})
 				case stalled > stuckAfter:

@@ -204,15 +204,6 @@ type survey struct {
 	err      error // not nil if any answer was an error or partial
 }
 
-// inconclusiveError means that a frontend has responded, and has found what the indexers that it reaches have, but cannot rule out other
-// results.
-type inconclusiveError struct {
-	frontend *machine
-	text     string
-}
-
-func (e *inconclusiveError) Error() string { return e.text }
-
 // neverPublished is a multihash that every frontend must report as not found.
 var neverPublished = digest("never published")
 
@@ -234,7 +225,7 @@ func (w *world) lookUpBatch(f *machine, all []*record) survey {
 			continue
 		}
 		if s.err == nil && len(batch.Missing)+len(batch.Unknown) > 0 {
-			s.err = &inconclusiveError{f, fmt.Sprintf("%d lookups are inconclusive, without %v", len(batch.Unknown), batch.Missing)}
+			s.err = fmt.Errorf("%d lookups are inconclusive, without %v", len(batch.Unknown), batch.Missing)
 		}
 		outcomes := make(map[string]outcome)
 		for _, mh := range batch.Unknown {

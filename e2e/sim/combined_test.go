@@ -52,7 +52,6 @@ var changes = []string{
 func generateCombined(seed uint64, serve bool) script {
 	g := &generator{Rand: rand.New(rand.NewPCG(seed, 2)), publishers: 3}
 	g.shape = shape{seed: seed, indexers: 3, replicas: []int{1, 2, 2, 2, 2, 3}[g.IntN(6)], assigners: 1 + g.IntN(2), frontends: 2}
-	g.shape.uncached = g.IntN(2) == 0
 	if g.IntN(4) == 0 {
 		g.shape.zones, g.shape.indexers = 2, 4
 	}

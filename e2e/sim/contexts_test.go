@@ -80,9 +80,8 @@ func (s script) withVariedContexts() script {
 	return varied
 }
 
-// noteRejections is called before each step. While a provider is blocked, indexers reject what other publishers advertise for it, and
-// their checkpoints pass those advertisements. doc/reference/policy.md does not promise that all replicas apply them later. The caller must
-// hold world.mu.
+// noteRejections is called before each step. While a provider is blocked, the reader rejects what other publishers advertise for it.
+// The operator has given those advertisements up, so the pool need not apply them later. The caller must hold world.mu.
 func (w *world) noteRejections() {
 	isPending := func(a *ad) bool { return a != nil && a.reported.IsZero() }
 	for _, r := range w.records {

@@ -2,9 +2,9 @@ package sim
 
 var (
 	shortened = byStep(`pool .* timers=\S+`)
-	// Indexers run for eight hours beside a broken publisher, or for eight days beside a dead one.
+	// Indexers run for eight hours beside a broken publisher, or for over a day beside a dead one.
 	eightHours = byStep(`idle 8h`)
-	eightDays  = byStep(`expire`)
+	overADay   = byStep(`expire`)
 
 	isUnit       = omitted("It converts a rate or a duration, and nothing waits for it.")
 	isLimit      = omitted("It limits a setting, a request or an estimate, and nothing waits for it.")
@@ -30,34 +30,27 @@ var timerCoverage = map[string]coverage{
 	"assigner/internal/pool.StaleAfter":      byStep(`wait 70m`),
 	"internal/cluster/checkin.downRetention": byStep(`wait 70m`),
 
-	"indexer/internal/backfill.maxStuckBackoff":  eightHours,
 	"assigner/internal/pool.longest":             isLimit,
 	"store/internal/transfer.maxSealPause":       isLimit,
 	"indexer/internal/growth.longTerm":           eightHours,
 	"ingest.AdRetryMax":                          eightHours,
 	"ingest.GiveUpAfter":                         eightHours,
 	"ingest.recheckAfter":                        eightHours,
-	"indexer/internal/growth.publisherRateFade":  eightDays,
-	"indexer/internal/liveness.retryAnnounceFor": eightDays,
-	"ingest.reinstateWithin":                     eightDays,
-	"ingest.tryUnverifiedFor":                    eightDays,
-	"ingest/ipnisync/ipnihttp.timeoutMemory":     eightDays,
-	"internal/content/recent.fileAge":            eightDays,
-	"internal/content/recent.keepFor":            eightDays,
+	"indexer/internal/growth.publisherRateFade":  overADay,
+	"indexer/internal/liveness.retryAnnounceFor": overADay,
+	"ingest.reinstateWithin":                     overADay,
+	"ingest.tryUnverifiedFor":                    overADay,
+	"ingest/ipnisync/ipnihttp.timeoutMemory":     overADay,
 
-	"indexer/internal/backfill.maxCopyStall":           omitted("It applies only to a copy that has already run for an hour."),
-	"indexer/internal/backfill.retryUnfilledAfter":     omitted("Histories add the missing room, which ends the wait sooner."),
-	"indexer/internal/backfill.maxUnobtainableBackoff": omitted("It only limits a backoff that starts at five minutes."),
-	"ingest.headLagTimeout":                            omitted("Simulated publishers have no cache that could serve an old head."),
-	"indexer/internal/liveness.defaultGrace":           needsWeeks,
-	"indexer/internal/liveness.defaultGraceRetry":      needsWeeks,
-	"indexer/internal/damage.repairWindow":             needsWeeks,
-	"assigner/internal/conflict.rememberFor":           needsPoolDay,
-	"assigner/internal/delivery.keepJournalled":        needsPoolDay,
-	"internal/serve/membership.certificateValidity":    needsPoolDay,
-	"internal/serve/membership.renewAfter":             needsPoolDay,
-	"internal/cluster/discovery.downRetention":         needsPoolDay,
-	"assigner/internal/control.ProposalAge":            needsTwoPeople,
+	"ingest.headLagTimeout":                         omitted("Simulated publishers have no cache that could serve an old head."),
+	"indexer/internal/liveness.defaultGrace":        needsWeeks,
+	"indexer/internal/liveness.defaultGraceRetry":   needsWeeks,
+	"indexer/internal/damage.repairWindow":          needsWeeks,
+	"assigner/internal/delivery.keepJournalled":     needsPoolDay,
+	"internal/serve/membership.certificateValidity": needsPoolDay,
+	"internal/serve/membership.renewAfter":          needsPoolDay,
+	"internal/cluster/discovery.downRetention":      needsPoolDay,
+	"assigner/internal/control.ProposalAge":         needsTwoPeople,
 
 	"cmd/signpost/internal/publisher.lostAfter":        notSimulated,
 	"cmd/signpost/internal/publisher.unconfirmedLimit": notSimulated,
@@ -82,7 +75,6 @@ var timerCoverage = map[string]coverage{
 	"cmd/signpost.maxCacheLifetime":        isLimit,
 	"cmd/signpost.maxDrain":                isLimit,
 	"indexer/internal/growth.forecastMax":  isLimit,
-	"indexer/internal/handover.maxSilence": isLimit,
 	"indexer/internal/registry.maxPolling": isLimit,
 	"internal/serve/membership.maxSilence": isLimit,
 	"assigner/internal/monitor.FullIn":     isLimit,
@@ -92,7 +84,6 @@ var timerCoverage = map[string]coverage{
 	"assigner/internal/pool.newPlanner": isUnit,
 	"ingest.checkAds":                   isUnit,
 	"ingest.hourlyLimiter":              isUnit,
-	"internal/content/recent.Open":      isUnit,
 
 	"api/find.stuck":                   isUnarmed,
 	"internal/network/fastpath.timer":  isUnarmed,

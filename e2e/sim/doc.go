@@ -15,8 +15,8 @@
 //  6. In a pool of signpost serve without faults, a planned operation by the manual fails no lookup, whatever the publishers do. A
 //     machine that fills up while another is stopped counts as a fault.
 //  7. A provider that the pool has blocked is never returned after 10 seconds, unless no daemon that knows of the block can be reached.
-//  8. If a frontend would answer without some indexers, the stores of the others have all reported content. If an indexer deletes a
-//     replica, other stores have all of its content. Scripts and histories check this even while nothing fails (verdicts_test.go).
+//  8. If a frontend would answer without some indexers, the stores of the others have all reported content. If an indexer drops
+//     anything, other stores have all of that. Scripts and histories check this even while nothing fails (verdicts_test.go).
 //  9. If machines have sizes and the operator adds those that health asks for, the pool settles, and then stores at most 1.15 times
 //     the entries of all replicas (capacity_test.go).
 //  10. One empty machine of the same size replaces any machine, and the pool writes at most 1.2 times that machine's entries for it.
@@ -24,12 +24,12 @@
 //     drain does not stop ingest, and its response says so if the other machines have no room.
 //  12. The pool hides and then forgets a publisher that stays dead while others respond. Its content is not found again unless it
 //     returns, or a machine gets an older disk (departure_test.go).
-//  13. An indexer has the live content of each range that it claims. Scripts and histories check this throughout (claims_test.go).
+//  13. A store has each live item that its report promises. Scripts and histories check this in every step (promises_test.go).
 //  14. A pool that has aged is like a new one that has only its live content. Its health is ok, and it uses at most 1.3 times the
 //     space. Its reports do not grow with history, it tracks no publisher that it has released, and a restart repeats no work
 //     (audit_test.go).
 //
-// situations_test.go has the five situations in which properties 1 and 2 cannot hold, and probe_test.go the cases in which health is too
+// situations_test.go has the situations in which properties 1 and 2 cannot hold, and probe_test.go the cases in which health is too
 // optimistic for property 4. Any other violation fails the test. A run of histories counts the violations that it has excused and the
 // probes that it has skipped, and fails if there are too many.
 //
@@ -43,7 +43,7 @@
 //
 // A failure prints its seed and a minimized script, and the flag -save writes its log to a directory. Add the script to testdata to
 // make it a regression test, which CI runs. Of the scripts, make test runs only those in testdata/basic, and only make soak runs those in
-// testdata/soak. Each script and scenario also needs a line in kinds.txt, which says whether it checks a promise or a mechanism.
+// testdata/soak, which are expensive or replay a long random history.
 //
 // A seed determines the steps, the identities and the latencies, but not the scheduling of goroutines or the daemons' own random
 // numbers, so it may take several runs to reproduce a failure.
@@ -54,9 +54,8 @@
 // # Scripts
 //
 // A script has one step on each line, or several with semicolons between them. Comments start with "#". The first line
-// describes the pool, and has the word "pool-file" if the assigners read their first members from a file. The word "uncached"
-// disables the recent blocks, so that replicas must merge their stores instead. The word "overlapping" says that faults may
-// overlap, so that property 6 does not apply, and the pool may need an operator:
+// describes the pool, and has the word "pool-file" if the assigners read their first members from a file. The word "overlapping" says that
+// faults may overlap, so that property 6 does not apply, and the pool may need an operator:
 //
 //	pool indexers=3 replicas=2 assigners=2 frontends=2 seed=7
 //	publish p1 3; wait 5s
@@ -97,7 +96,7 @@
 //	fork P N               forget N advertisements, and publish another
 //	die P, revive P        stop or resume serving
 //	mute P, unmute P       stop or resume announcing
-//	expire P               settle, be dead for over a week, and return; its content must disappear and come back
+//	expire P               settle, be dead until it is inactive, and return; its content must disappear and come back
 //	move P                 move to another address
 //	slow P D               delay every response
 //	lose-ad P K [I]        stop serving an advertisement, except to I; K may be "first"
@@ -124,7 +123,7 @@
 //	at A task CHANGE       pause, resume, retry, skip or end the running re-index
 //	at A move P FROM TO    move a publisher, and unpin it
 //	at A pin P [I...]      pin it to some indexers, or unpin it
-//	at A discard P I       delete one replica, unless it has content that no other has
+//	at A discard P I       drop one replica, which the pool then copies again
 //	at A rebalance on|off  allow or stop rebalancing
 //	at A name P            give it a name
 //	at A replication P N   set its number of replicas, or 0 for the default
@@ -133,7 +132,7 @@
 //	at A delete P          the same, and delete its content; "evict" does what store remove-unfollowed does
 //	at A allow P           undo any of these four
 //	at A delegate P OTHER  let another publisher advertise for its provider, until "at A undelegate P"
-//	at A clean             delete surplus replicas
+//	at A clean             list the surplus replicas that are being dropped
 //	unlist I, list I       delete or restore its line in the pool file
 //	block P                block it in each running indexer's own policy
 //	skip P                 tell each indexer to skip the advertisements that the publisher does not serve to it
@@ -185,10 +184,9 @@
 //
 //	add [SIZE [Z]]         add an empty indexer or machine of signpost serve, with the next unused name
 //	grow                   add machines whenever health asks for them, until the pool has settled (property 9)
-//	grow clean             the same, delete surplus replicas, and add a machine if that command needs one
 //	retire I               drain and remove I; add a machine first unless the others have ample room
 //	replace I WAY          replace I with one machine of its size and zone, settle, and check properties 10 and 11
-//	usage                  log the usage, the roles and the stored ranges of each indexer; a failure shows them too
+//	usage                  log the usage, the content and the roles of each indexer; a failure shows them too
 //
 // WAY is "lost" (destroy I, add a machine, remove I), "wiped", "drained" (add a machine, drain and remove I) or "drained-first" (request
 // the drain a minute before adding the machine). A pool of signpost serve gets a second machine before its only one is lost. With zones,

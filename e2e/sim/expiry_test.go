@@ -4,17 +4,17 @@ import (
 	"fmt"
 	"slices"
 	"time"
-
-	"github.com/signpost-index/signpost/indexer"
 )
 
-// hiddenAfter is the time after a publisher's death by which every indexer has hidden its content. An indexer hides a publisher after
-// a week of downtime. The week starts at the first poll that is due after the publisher died, and the indexer notices its end only at
-// the next retry.
-const hiddenAfter = indexer.DefaultPollInterval + indexer.DefaultDeactivateAfter + indexer.DefaultPollRetry + time.Hour
+// hiddenAfter returns the time after a publisher's death by which every indexer has hidden its content. The downtime starts at the first
+// poll that is due after the publisher died, and an indexer notices its end only at the next retry.
+func (w *world) hiddenAfter() time.Duration {
+	timers := w.shape.timers
+	return timers.Interval + timers.DeactivateAfter + timers.Retry + time.Hour
+}
 
-// expire keeps a publisher offline for over a week. It checks that the publisher's content is hidden, and that it is found again when
-// the publisher returns.
+// expire keeps a publisher offline for longer than --deactivate-after. It checks that the publisher's content is hidden, and that it is
+// found again when the publisher returns.
 //
 // Silence counts only while another publisher responds, so expire first adds one.
 func (w *world) expire(p *publisher) {
@@ -30,9 +30,9 @@ func (w *world) expire(p *publisher) {
 		})
 	})
 
-	w.idle(hiddenAfter)
+	w.idle(w.hiddenAfter())
 	time.Sleep(noticeWithin)
-	w.checkAnswers(stored, notFound, "after its publisher was dead for a week")
+	w.checkAnswers(stored, notFound, "after its publisher has become inactive")
 	w.locked(func() { p.returning = true })
 	p.start()
 	p.announce()

@@ -111,13 +111,12 @@ type generator struct {
 // pauses. If focus is not nil, the faults whose text it matches are frequent in every history.
 //
 // Two in five pools of separate daemons have zones. One seed in 20 lasts longer than six hours, after which indexers reject an
-// advertisement that they cannot fetch. One in 500 lasts longer than a week, after which they hide a dead publisher.
+// advertisement that they cannot fetch. One in 500 lasts longer than a day, after which they hide a dead publisher.
 func generate(seed uint64, serve bool, length int, focus *regexp.Regexp) script {
 	g := &generator{Rand: rand.New(rand.NewPCG(seed, 0))}
 	replicas := []int{1, 2, 2, 2, 2, 3}[g.IntN(6)]
 	g.shape = shape{seed: seed, replicas: replicas, indexers: max(2, replicas+g.IntN(2)), assigners: 1 + g.IntN(2), frontends: 1 + g.IntN(3)}
 	g.shape.poolFile = g.IntN(2) == 0
-	g.shape.uncached = seed%3 == 2
 	if seed%5 == 1 || seed%5 == 3 {
 		g.shape.zones = 2 + g.IntN(3)/2
 		g.shape.indexers = max(g.shape.indexers, 3+g.IntN(2))
@@ -168,6 +167,7 @@ func generate(seed uint64, serve bool, length int, focus *regexp.Regexp) script 
 	switch {
 	case serve: // its indexers cannot run alone, so long histories would be too expensive
 	case seed%500 == 0:
+		s.shape.timers = dayTimers
 		s.steps = append(s.steps, splitSteps(g.expand("expire P"))...)
 	case seed%100 == 12: // the pool gives up on a publisher that has never responded, and on a frontend
 		s.steps = append(s.steps, splitSteps("heal; slow p9 2h; publish p9 1; wait 5s; die p9; crash f1; wait 70m; revive p9")...)
@@ -183,7 +183,7 @@ func generate(seed uint64, serve bool, length int, focus *regexp.Regexp) script 
 func (g *generator) completeShape(serve bool) {
 	g.indexers = g.shape.indexers
 	if serve {
-		g.shape = shape{seed: g.shape.seed, serve: g.indexers, replicas: g.shape.replicas, uncached: g.shape.uncached, sameSettings: true}
+		g.shape = shape{seed: g.shape.seed, serve: g.indexers, replicas: g.shape.replicas, sameSettings: true}
 	}
 	g.shape.overlapping = true
 }

@@ -19,8 +19,6 @@ const (
 	maxCopiedRatio = 1.2
 	// growthInterval is the shortest time between two health checks of an operator who adds machines.
 	growthInterval = 20 * time.Second
-	// cleanupPatience is how long an operator lets a cleanup try without another machine.
-	cleanupPatience = 2 * time.Minute
 	// maxIndexers ends a history in which health keeps asking for machines.
 	maxIndexers = 30
 	// ingestWithin is how long a new advertisement may wait during a drain.
@@ -64,11 +62,9 @@ func (w *world) addMachine(sizeKiB int, zone string) *machine {
 }
 
 // grow adds the machines that health asks for, until it asks for none and the pool has settled. The machines have the pool's sizes
-// in turn, which may be less than health assumes. If cleans is true, the operator also deletes surplus replicas, and makes room for that
-// if the pool still stores too much after cleanupPatience.
-func (w *world) grow(cleans bool) {
+// in turn, which may be less than health assumes.
+func (w *world) grow() {
 	start, lastAddition := time.Now(), time.Now()
-	relieved := make(map[string]bool)
 	for {
 		time.Sleep(growthInterval + time.Since(lastAddition)/5)
 		if _, failed := w.newBug(); failed {
@@ -76,13 +72,6 @@ func (w *world) grow(cleans bool) {
 		}
 		w.attendToDamage(start)
 		w.undoRestrictions()
-		if cleans {
-			done, err := w.primary().operator().Clean(w.ctx, false, assigner.Wish{})
-			w.logResult(done, err)
-			if time.Since(lastAddition) > cleanupPatience && w.addMachinesForCleanup(done.Note, relieved) {
-				lastAddition = time.Now()
-			}
-		}
 		report, err := w.primary().askHealth(membership.Pool)
 		w.logResult(report.Needed, err) // an assigner may still be starting, and defects finds one that fails
 		wanted := report.Needed.Count()
@@ -126,36 +115,6 @@ func (w *world) grow(cleans bool) {
 	}
 }
 
-// cleanupAdvice matches the note of a cleanup that lacks room. Its groups are the indexer with the duplicates, a zone and a number of
-// entries.
-var cleanupAdvice = regexp.MustCompile(`entries on (\S+), add or unfreeze an indexer(?: in zone (\w+))?(?: with room for (\d+))?`)
-
-// addMachinesForCleanup adds the machines that the note of a cleanup asks for, if the pool stores too much. One machine must suffice to
-// free the duplicates on an indexer, so relieved records the indexers for which it has added one. It reports whether it has added any.
-func (w *world) addMachinesForCleanup(note string, relieved map[string]bool) (added bool) {
-	var defects []violation
-	w.locked(func() { defects = w.surplusDefects() })
-	if len(defects) == 0 {
-		return false
-	}
-	for _, match := range cleanupAdvice.FindAllStringSubmatch(note, -1) {
-		indexer, zone := match[1], match[2]
-		if relieved[indexer] {
-			continue
-		}
-		relieved[indexer] = true
-		entries, _ := strconv.Atoi(match[3]) // 0 if the note has no number
-		sizeKiB := slices.Min(w.shape.sizesKiB)
-		for entriesThatFit(sizeKiB) < entries*5/4 { // a cleanup leaves room for new advertisements
-			sizeKiB += 256
-		}
-		w.addMachine(sizeKiB, zone)
-		w.wakeClients()
-		added = true
-	}
-	return added
-}
-
 // whyNotAdd returns the reason why another machine cannot be what the pool needs, or "". The caller must hold world.mu.
 func (w *world) whyNotAdd() string {
 	var empty []*machine
@@ -193,7 +152,6 @@ func (w *world) replace(m *machine, way string) bool {
 		w.addMachine(0, "")
 		time.Sleep(noticeWithin)
 	}
-	w.awaitCleanup()
 	var content int
 	var isRunning bool
 	w.locked(func() {
@@ -245,18 +203,8 @@ func (w *world) replace(m *machine, way string) bool {
 	return true
 }
 
-// awaitCleanup waits for a limited time until no cleanup is moving content, because its copies are no cost of a later replacement.
-func (w *world) awaitCleanup() {
-	for start := time.Now(); time.Since(start) < *recoverWithin; time.Sleep(5 * time.Second) {
-		done, err := w.primary().operator().Clean(w.ctx, true, assigner.Wish{})
-		if err != nil || !strings.Contains(done.Note, "a cleanup is in progress") {
-			return
-		}
-	}
-}
-
 // writtenEntries returns the number of entries that the running members, except one, have written to their stores since they started.
-// That includes entries from publishers, from copies and from merges.
+// That includes entries from publishers and from other members.
 func (w *world) writtenEntries(except *machine) (entries int) {
 	for _, m := range w.members() {
 		if m != except && m.proc != nil {

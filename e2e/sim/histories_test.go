@@ -42,18 +42,16 @@ const (
 var (
 	singleFaultBounds = bounds{
 		skipped:  map[probeResult]float64{probeUnreplicated: 0.025},
-		excused:  map[knownLimit]float64{cutOff: 0.025, noCurrentReplica: 0.005, forkDuringBacklog: 0.005},
+		excused:  map[knownLimit]float64{cutOff: 0.025, allLost: 0.005},
 		remedied: map[health.Code]float64{health.PoolNodeSilent: 0.002}, // see mayNeedOperator
 	}
 	overlappingBounds = bounds{
 		skipped: map[probeResult]float64{probeUnreplicated: 0.2, probeDuringFault: 0.18, probeAfterWarning: 0.22},
 		excused: map[knownLimit]float64{
-			cutOff: 0.02, allDown: 0.01, noCurrentReplica: 0.04, differentChains: 0.005, overridden: 0.005,
-			unheardFrontend: 0.002, forkDuringBacklog: 0.002, unnoticedDamage: 0.002,
+			cutOff: 0.02, allDown: 0.01, allLost: 0.04, unwritableReplica: 0.01, sharedIdentity: 0.005,
+			unheardFrontend: 0.002, unnoticedDamage: 0.002,
 		},
-		remedied: map[health.Code]float64{
-			health.PoolNodeSilent: 0.03, health.StoreRestored: 0.005, health.ReplicaBehind: 0.015, health.StoreDamaged: 0.015,
-		},
+		remedied: map[health.Code]float64{health.PoolNodeSilent: 0.03, health.StoreRestored: 0.005, health.StoreDamaged: 0.015},
 	}
 )
 
@@ -66,7 +64,7 @@ func singleFaultHistory(seed uint64, focus *regexp.Regexp) script {
 	return generateSingleFaults(seed, *onlyServe || seed%4 != 0, focus).withVariedContexts()
 }
 
-// TestOverlappingHistories checks that overlapping faults cause no loss, no wrong answer outside the five situations, and no outage that
+// TestOverlappingHistories checks that overlapping faults cause no loss, no wrong answer outside the known limits, and no outage that
 // health's command does not end.
 func TestOverlappingHistories(t *testing.T) {
 	playSeeds(t, defaultHistories, overlappingBounds, overlappingHistory)
@@ -126,7 +124,6 @@ func playFiles(t *testing.T, pattern string, check func(t *testing.T, name strin
 	for _, file := range files {
 		name := strings.TrimSuffix(filepath.Base(file), ".txt")
 		t.Run(name, func(t *testing.T) {
-			skipMechanism(t, file)
 			t.Parallel()
 			text, err := os.ReadFile(file)
 			if err != nil {

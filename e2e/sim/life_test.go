@@ -14,7 +14,7 @@ import (
 // With one replica, the loss of a machine can destroy content, and no probe runs.
 var lifeBounds = bounds{
 	skipped:  map[probeResult]float64{probeUnreplicated: 1.0 / 3},
-	excused:  map[knownLimit]float64{noCurrentReplica: 1.0 / 6},
+	excused:  map[knownLimit]float64{allLost: 1.0 / 6},
 	remedied: map[health.Code]float64{health.PoolNodeSilent: 1.0 / 12},
 }
 
@@ -65,11 +65,11 @@ var incidents = []event{
 	{2, "at primary freeze I ... wait {5s,1m}; at primary unfreeze I"},
 	{1, "freeze I ... wait {5s,1m}; unfreeze I"},
 	{1, "at primary drain I ... wait {2s,20s}; at primary undrain I"},
-	{2, "at primary drain I; at primary drain J ... grow clean; retire I; retire J"},
+	{2, "at primary drain I; at primary drain J ... grow; retire I; retire J"},
 	{1, "add ..."},
 	{1, "at primary move P I J ..."},
 	{1, "at primary pin P I J ... wait 20s; at primary pin P"},
-	{1, "at primary replication {P,D} 3 ... grow clean; at primary replication P 0; at primary replication D 0"},
+	{1, "at primary replication {P,D} 3 ... grow; at primary replication P 0; at primary replication D 0"},
 	{1, "at primary rebalance off ... at primary rebalance on"},
 	{1, "at primary exempt I; at primary name D ... at primary include I"},
 	{1, "at primary {block,deny} P ... wait 20s; at primary allow P"},
@@ -87,7 +87,7 @@ var incidents = []event{
 
 // replicatedIncidents would lose content in a pool without replicas.
 var replicatedIncidents = []event{
-	{2, "snapshot I ... grow clean; wait 5s; restore I"},
+	{2, "snapshot I ... grow; wait 5s; restore I"},
 	{2, "flip I {postings,rows} ... {check,repair} I"},
 	{1, "at primary discard P I ..."},
 }
@@ -203,7 +203,7 @@ func (g *lifeGenerator) pickEvent(events []event) string {
 }
 
 func (g *lifeGenerator) chooseShape(seed uint64, serve bool) {
-	s := shape{seed: seed, replicas: 2, assigners: 1, frontends: 1 + g.IntN(2), uncached: g.IntN(3) == 0, timers: lifeTimers}
+	s := shape{seed: seed, replicas: 2, assigners: 1, frontends: 1 + g.IntN(2), timers: lifeTimers}
 	switch seed % 3 {
 	case 1:
 		s.replicas = 1
@@ -286,8 +286,8 @@ func (g *lifeGenerator) growUp() {
 		c.isDead = true
 	}
 	g.append("grow; heal; grow")
-	if g.IntN(3) == 0 { // a machine has about 20 advertisements, so the deeper forks often reach below a handoff
-		g.append("fork P {2,8,20}; grow clean")
+	if g.IntN(3) == 0 { // a machine has about 20 advertisements, so the deeper forks often reach into the content of a frozen one
+		g.append("fork P {2,8,20}; grow")
 	}
 }
 
@@ -323,7 +323,7 @@ func (g *lifeGenerator) revive(chains ...*lifeChain) {
 		g.appendFor(c, "revive P; {,publish P 1 E,turnover P 3}")
 	}
 	if len(chains) > 0 {
-		g.append("grow clean")
+		g.append("grow")
 	}
 }
 
@@ -360,5 +360,5 @@ func (g *lifeGenerator) addReplacement() {
 
 // addIncident appends an incident, and the steps after which the pool has settled again.
 func (g *lifeGenerator) addIncident() {
-	g.append(g.pickEvent(g.incidents) + "; heal; grow clean")
+	g.append(g.pickEvent(g.incidents) + "; heal; grow")
 }

@@ -12,8 +12,8 @@ func (w *world) explain(v violation) knownLimit {
 		return w.explainMiss(v.machine, v.record, v.sent)
 	case removedIsGone:
 		return w.explainStaleHit(v.machine, v.record, v.sent)
-	case healthyIsRedundant, plannedIsInvisible:
-		return v.known // only the caller has the error, and a probe decides before it crashes anything
+	case healthyIsRedundant:
+		return v.known // a probe decides before it crashes anything
 	}
 	return ""
 }

@@ -113,6 +113,7 @@ type process struct {
 	disk     *simdisk.Disk
 	indexer  *indexer.Indexer   // nil for other daemons, and while signpost serve starts; guarded by world.mu
 	member   *membership.Member // set together with indexer by signpost serve
+	itemsOf  verdicts.ItemsOf   // nil until an indexer runs; guarded by world.mu
 	commands *membership.Client // see commandClient
 	draining chan struct{}      // closed to simulate SIGTERM
 	cancel   func()
@@ -256,11 +257,6 @@ func (m *machine) start() {
 	w.must(err)
 	if _, ok := m.image[restoredMarker]; ok {
 		w.must(os.Chtimes(filepath.Join(dir, restoredMarker), m.restored, m.restored))
-	}
-
-	// To disable the cache of recent blocks, put a file where the indexer would create the cache's directory.
-	if m.runs(indexerKind) && w.shape.uncached {
-		w.must(os.WriteFile(filepath.Join(dir, "recent"), nil, 0o600))
 	}
 
 	var run func(context.Context) error

@@ -51,17 +51,6 @@ func (w *world) changeTask(c *assigner.Client, change string) {
 	}
 }
 
-// discard deletes an indexer's replica of a publisher, unless that would give up any content.
-func (w *world) discard(c *assigner.Client, p *publisher, m *machine) {
-	var isOnlyCopy bool
-	w.locked(func() {
-		isOnlyCopy = slices.ContainsFunc(p.live(), func(r *record) bool { return slices.Equal(w.holders(r), []*machine{m}) })
-	})
-	if !isOnlyCopy {
-		w.logResult(c.Discard(w.ctx, p.id, m.url(adminPort), false, assigner.Wish{}))
-	}
-}
-
 // retire drains and removes a running member. The operator first adds a machine of its size if it is the last one in its zone. Unless it
 // is already being drained, the operator also does so if the others may not have room for its content.
 func (w *world) retire(m *machine) {

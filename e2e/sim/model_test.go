@@ -35,14 +35,13 @@ const (
 	oneReplacesOne
 	copiesFit
 	expiredIsGone
-	claimsAreTrue
+	promisesAreKept
 	agesLikeNew
 )
 
 // ad is an advertisement.
 type ad struct {
 	cid       cid.Cid
-	name      string // its CID, as reports spell it
 	record    *record
 	published time.Time
 	// reported is when a client first heard from a frontend or an assigner that the advertisement is indexed.
@@ -51,10 +50,6 @@ type ad struct {
 	reportedBy string
 	// witnesses lists the responding indexers that had applied it at that time, and those that were later seen to have.
 	witnesses []witness
-	// skippedAt lists the indexers at which an operator has skipped it while they could not compare it with another replica.
-	skippedAt []*machine
-	// unreadAt lists those that gave it up with a gap, without knowing its CID. They can never compare it.
-	unreadAt []*machine
 }
 
 // record is the content of one advertisement. It is added once, may be updated, and is removed at most once.
@@ -73,10 +68,8 @@ type record struct {
 	// excused is set if the pool is allowed to have lost the record, because a disk with its only replica was destroyed.
 	excused  bool
 	regained witness // the sound member that has an excused record again, if any
-	// discardedAt is the indexer that had the only replica when an operator told it to discard the publisher.
-	discardedAt *machine
-	// unspecified is set if the publisher has abandoned an update or removal of the record by forking its chain, or if the pool
-	// has deleted its provider and allowed it again. Every answer is then acceptable.
+	// unspecified is set if the publisher has abandoned the record's removal by forking its chain, or if the pool has deleted its
+	// provider and allowed it again. Every answer is then acceptable.
 	unspecified bool
 	// deleted is set in the latter case, and resynced if an operator has then asked the pool to fetch the record again.
 	deleted, resynced bool

@@ -73,7 +73,7 @@ func (w *world) operatorStep(at *machine, command string, args []string) bool {
 		w.changeTask(c, args[0])
 	case "discard":
 		if m := w.existing(args[1]); m != nil {
-			w.discard(c, w.publisher(args[0]), m)
+			w.logResult(c.Discard(w.ctx, w.publisher(args[0]).id, m.url(adminPort), false, wish))
 		}
 	case "replication":
 		p, n := w.publisher(args[0]), w.number(args[1])

@@ -1,13 +1,9 @@
 package sim
 
 import (
-	"context"
-	"errors"
 	"slices"
 	"testing"
 	"time"
-
-	"github.com/signpost-index/signpost/internal/cluster/protocol"
 )
 
 // Each case invents a wrong answer after some steps, and checks what the model makes of it.
@@ -23,7 +19,7 @@ func TestOracleExcusesOnlyWhatAFaultExplains(t *testing.T) {
 		answer                         outcome
 		want                           knownLimit
 	}{
-		{"destroyed record", one + "die p1; wipe i1", "f1", "p1/1", notFound, noCurrentReplica},
+		{"destroyed record", one + "die p1; wipe i1", "f1", "p1/1", notFound, allLost},
 		{"destroyed record that is back", one + "wipe i1; settle; wait 40s", "f1", "p1/1", notFound, ""},
 		{"record that the destroyed disk never had", one + "crash i1; at a1 add i2; wipe i2", "f1", "p1/1", notFound, ""},
 		{"new record beyond a partition", split, "f2", "p1/4", notFound, cutOff},
@@ -60,38 +56,6 @@ func TestOracleExcusesOnlyWhatAFaultExplains(t *testing.T) {
 				if got := w.explain(v); got != tc.want {
 					w.t.Errorf("got the excuse %q, want %q", got, tc.want)
 				}
-			})
-		})
-	}
-}
-
-// Each case invents a failed lookup after some steps, and checks whether the model blames the fork of a broken chain.
-func TestForkExcusesOnlyInconclusiveAnswersSoonAfterIt(t *testing.T) {
-	if protocol.Segments {
-		t.Skip("with segments, a fork excuses nothing")
-	}
-	const broken = "publish p1 3; lose-entries p1 1; wait 10s; "
-	for _, tc := range []struct {
-		name, steps string
-		timesOut    bool
-		want        knownLimit
-	}{
-		{name: "fork during the absence", steps: broken + "crash i1; fork p1 3; wait 2m", want: forkDuringBacklog},
-		{name: "fork just before the absence", steps: broken + "fork p1 3; wait 10s; crash i1", want: forkDuringBacklog},
-		{name: "fork long before the absence", steps: broken + "fork p1 3; wait 70s; crash i1"},
-		{name: "fork without an absence", steps: broken + "fork p1 3; wait 10s"},
-		{name: "another lookup times out", steps: broken + "crash i1; fork p1 3", timesOut: true},
-	} {
-		t.Run(tc.name, func(t *testing.T) {
-			run(t, "indexers=2 replicas=2 frontends=1 unobserved", func(w *world) {
-				w.do(tc.steps)
-				var err error = &inconclusiveError{w.existing("f1"), "a miss returns 503"}
-				if tc.timesOut {
-					err = errors.Join(err, context.DeadlineExceeded)
-				}
-				var got knownLimit
-				w.locked(func() { got = w.explainOutage(err) })
-				w.must(expect(got == tc.want, "got the excuse %q, want %q", got, tc.want))
 			})
 		})
 	}

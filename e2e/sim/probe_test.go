@@ -1,15 +1,11 @@
 package sim
 
 import (
-	"cmp"
-	"errors"
 	"fmt"
 	"slices"
 	"time"
 
 	"github.com/signpost-index/signpost/api/health"
-	"github.com/signpost-index/signpost/internal/cluster/protocol"
-	"github.com/signpost-index/signpost/internal/replicas/holdings"
 	"github.com/signpost-index/signpost/internal/serve/membership"
 )
 
@@ -21,15 +17,9 @@ const (
 	// unheardFrontend means that the frontend has not reached any assigner since that assigner started. The assigners then do not know
 	// that it exists, so only its own health reflects its lookups.
 	unheardFrontend knownLimit = "unheard-frontend"
-	// forkDuringBacklog means that an indexer fails or stops after it has applied advertisements beyond its checkpoint, and the chain
-	// has just forked. Its last report only counts those advertisements, so they may be newer than what the other replica has.
-	forkDuringBacklog knownLimit = "fork-during-backlog"
 	// unnoticedDamage means that a remaining indexer had a damaged file that it had not read yet, and thus fails too.
 	unnoticedDamage knownLimit = "unnoticed-damage"
 )
-
-// forkFollowedWithin is how long after a fork the failure of an indexer can still cause 503, according to doc/reference/exceptions.md.
-const forkFollowedWithin = time.Minute
 
 // probeResult says whether a probe has crashed its machines, or else why not.
 type probeResult string
@@ -124,76 +114,12 @@ func (w *world) explainOptimism(f *machine, lost []*machine) knownLimit {
 	if !slices.ContainsFunc(w.running(assignerKind), hasHeard) {
 		return unheardFrontend
 	}
-	for _, m := range lost {
-		if slices.ContainsFunc(w.publishers, m.mayOvercount) {
-			return forkDuringBacklog
-		}
-	}
 	for _, m := range w.running(indexerKind) {
 		if m.member && !slices.Contains(lost, m) && m.hasDamagedFile() {
 			return unnoticedDamage
 		}
 	}
 	return ""
-}
-
-// mayOvercount reports whether an indexer has read a branch that was longer than p's chain is now, and frontends may rely on a report
-// from before it had finished the chain. The caller must hold world.mu.
-func (m *machine) mayOvercount(p *publisher) bool {
-	wasLonger := func(f fork) bool { return f.length > len(p.chain) && slices.ContainsFunc(f.abandoned, m.hasFetched) }
-	wasPending := func(a *ad) bool { return p.serves(a) && !a.reportedBefore(time.Now().Add(-holdings.ReliedOn)) }
-	return slices.ContainsFunc(p.forks, wasLonger) && slices.ContainsFunc(p.chain, wasPending)
-}
-
-// explainOutage returns the limit that lets lookups fail in this way during a single fault or operation, or "". If err joins several
-// errors, the limit must explain each. The caller must hold world.mu.
-func (w *world) explainOutage(err error) knownLimit {
-	if protocol.Segments {
-		return "" // only the reader notices a fork
-	}
-	if joined, ok := err.(interface{ Unwrap() []error }); ok {
-		if slices.ContainsFunc(joined.Unwrap(), func(err error) bool { return w.explainOutage(err) == "" }) {
-			return ""
-		}
-		return forkDuringBacklog
-	}
-	answer, ok := errors.AsType[*inconclusiveError](err)
-	if !ok {
-		return ""
-	}
-	f := answer.frontend
-	for _, m := range w.members() {
-		isAbsent := !f.hasReachedFor(m, polledWithin) || w.isFaulty(m)
-		if isAbsent && slices.ContainsFunc(w.publishers, func(p *publisher) bool { return f.mayRelyOnAbandonedTail(m, p) }) {
-			return forkDuringBacklog
-		}
-	}
-	return ""
-}
-
-// mayRelyOnAbandonedTail reports whether the frontend's last report of an indexer may count advertisements of a broken branch that p has
-// abandoned since the pool last settled. That ends once the frontend has polled the indexer for forkFollowedWithin after the indexer has
-// fetched the current branch. The caller must hold world.mu.
-func (f *machine) mayRelyOnAbandonedTail(m *machine, p *publisher) bool {
-	hasRead := func(k fork) bool { return k.wasBroken && !k.settled && slices.ContainsFunc(k.abandoned, m.hasFetched) }
-	if !slices.ContainsFunc(p.forks, hasRead) {
-		return false
-	}
-	followed, hasFollowed := p.fetched[m.addr][p.forks[len(p.forks)-1].first.cid]
-	hasOutlasted := func(c contact) bool {
-		start := slices.MaxFunc([]time.Time{c.start, followed}, time.Time.Compare)
-		return cmp.Or(c.end, time.Now()).Sub(start) >= forkFollowedWithin
-	}
-	return !hasFollowed || !slices.ContainsFunc(f.w.contacts[route{f, m}], hasOutlasted)
-}
-
-// settleForks ends the excuses of explainOutage. The caller must hold world.mu.
-func (w *world) settleForks() {
-	for _, p := range w.publishers {
-		for i := range p.forks {
-			p.forks[i].settled = true
-		}
-	}
 }
 
 // checkServing checks that a single fault is invisible once a load balancer would have noticed it.
@@ -208,7 +134,7 @@ func (w *world) checkServing() {
 		if err != nil {
 			w.locked(func() {
 				text := "the fault is visible: " + err.Error()
-				w.report(violation{property: healthyIsRedundant, machine: f, text: text, known: w.explainOutage(err)})
+				w.report(violation{property: healthyIsRedundant, machine: f, text: text})
 			})
 		}
 	}

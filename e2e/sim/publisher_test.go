@@ -68,7 +68,6 @@ type publisher struct {
 	// replicas is the number of replicas that an operator has requested for the publisher, or 0 for the pool's default.
 	replicas int
 
-	forks []fork
 	// lastRequest and fetched record when each indexer has last sent any request, and last got each block.
 	lastRequest map[netip.Addr]time.Time
 	fetched     map[netip.Addr]map[cid.Cid]time.Time
@@ -301,7 +300,6 @@ func (p *publisher) push(r *record, content schema.Advertisement) *ad {
 	block, err := content.Encode(schema.DagCBOR)
 	p.w.must(err)
 	a := &ad{cid: p.blocks.Put(block, schema.DagCBOR), record: r, published: time.Now()}
-	a.name = a.cid.String()
 	p.w.log.name(a.cid, fmt.Sprintf("%s@%d", p.name, len(p.chain)+1))
 	p.w.must(p.blocks.SetHead(a.cid))
 	p.w.locked(func() { p.chain = append(p.chain, a) })

@@ -149,7 +149,6 @@ func (w *world) settle() {
 		defects := w.defects()
 		if len(defects) == 0 {
 			w.locked(func() {
-				w.settleForks()
 				w.completeResyncs()
 				w.replicated = min(w.shape.replicas, len(w.members())) > 1
 				if w.shape.serve > 0 && w.faultlessSince.IsZero() {
@@ -262,7 +261,7 @@ func (w *world) recordDefect(r *record, s survey) (property, string) {
 	case got != found:
 	case r.update != nil && p.serves(r.update) && !slices.Equal(s.metadata[r], r.metadata):
 		return recovers, "has outdated metadata"
-	case len(w.holders(r))+r.givenUpReplicas() < w.wantedReplicas(p):
+	case len(w.holders(r)) < w.wantedReplicas(p):
 		return recovers, fmt.Sprintf("has fewer than %d replicas", w.wantedReplicas(p))
 	case zonesOf(w.holders(r)) < w.wantedZones(p):
 		return recovers, fmt.Sprintf("is in fewer than %d zones", w.wantedZones(p))

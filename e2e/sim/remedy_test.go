@@ -36,7 +36,6 @@ type remedy struct {
 var knownRemedies = []remedy{
 	{health.PoolNodeSilent, "give up the content that only it had", (*world).abandonLostIndexer},
 	{health.StoreRestored, "give up what the snapshot lacks", (*world).endRestore},
-	{health.ReplicaBehind, "give up the additions and removals that only one replica has", (*world).discardReplicas},
 	{health.StoreDamaged, "give up the lost index entries", (*world).reindexStore},
 	{health.StoreDamaged, "give up the content that only this indexer has by restarting it with an empty data directory", (*world).replaceStore},
 }
@@ -44,18 +43,7 @@ var knownRemedies = []remedy{
 // mayNeedOperator reports whether the pool may need the remedy of a condition. After a single fault, an operator may only have to
 // acknowledge that a destroyed disk had the only replica of something that the publisher no longer serves.
 func (w *world) mayNeedOperator(code health.Code) bool {
-	return w.shape.overlapping || code == health.PoolNodeSilent && (w.hasDestroyedContent() || w.hasDestroyedSkip())
-}
-
-// hasDestroyedSkip reports whether an unreplicated pool has lost a disk on which an operator had skipped an advertisement that the
-// publisher does not serve. The ranges of that indexer included the advertisement, so the pool must assume that they had its content.
-func (w *world) hasDestroyedSkip() bool {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	hasLostDisk := func(m *machine) bool { return !m.diskLostAfter(time.Time{}).IsZero() }
-	return w.shape.replicas == 1 && slices.ContainsFunc(w.records, func(r *record) bool {
-		return !r.publisher.serves(r.added) && slices.ContainsFunc(r.added.skippedAt, hasLostDisk)
-	})
+	return w.shape.overlapping || code == health.PoolNodeSilent && w.hasDestroyedContent()
 }
 
 // followRemedy reads the pool's health, and follows the remedy that gives up the least. It returns false if there is none.
@@ -142,34 +130,6 @@ func (w *world) abandonLostIndexer(c health.Condition) {
 func (w *world) endRestore(c health.Condition) {
 	for _, args := range w.suggested(c, "signpost store mark-whole --admin") {
 		w.logResult("mark-whole", w.machineAt(args[0]).admin().MarkWhole(w.ctx, false))
-	}
-}
-
-func (w *world) discardReplicas(c health.Condition) {
-	for _, args := range w.suggested(c, "signpost pool discard") {
-		p := w.publishers[slices.IndexFunc(w.publishers, func(p *publisher) bool { return p.id.String() == args[0] })]
-		m := w.machineAt(args[1])
-		w.locked(func() { w.excuseDifference(p, m) })
-		w.logResult(w.primary().operator().Discard(w.ctx, p.id, args[1], false, assigner.Wish{}))
-	}
-}
-
-// excuseDifference allows the pool to lose those additions and removals of a publisher that only one indexer has applied. The caller
-// must hold world.mu.
-func (w *world) excuseDifference(p *publisher, discarded *machine) {
-	for _, r := range w.records {
-		if r.publisher != p {
-			continue
-		}
-		holders := w.holders(r)
-		switch {
-		case r.removal == nil && slices.Equal(holders, []*machine{discarded}):
-			w.log.printf("", "the operator gives up %s", r.name)
-			r.excused, r.discardedAt = true, discarded
-		case r.removal != nil && len(holders) > 0 && !discarded.has(r) && !p.serves(r.removal):
-			w.log.printf("", "the operator gives up the removal of %s", r.name)
-			r.unspecified = true
-		}
 	}
 }
 

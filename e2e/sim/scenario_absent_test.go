@@ -105,26 +105,3 @@ func TestIncompleteMemberListIsNamedInPlainWords(t *testing.T) {
 		w.awaitContent(30 * time.Second)
 	})
 }
-
-// A replica is asked to copy an abandoned branch from an indexer whose disk is then destroyed. It must not wait for the lost indexer,
-// because its own branch would then keep one replica. The lost indexer stays listed until an operator removes it.
-func TestLostIndexerDoesNotBlockABackfill(t *testing.T) {
-	run(t, "indexers=3 replicas=2 assigners=2 frontends=2 seed=40685 uncached overlapping", func(w *world) {
-		w.do(`publish p1 6; publish p2 6; publish p3 6; wait 20s
-			at a1 freeze i2; wait 20s
-			publish p1 2; publish p2 2; publish p3 2; wait 10s
-			at a1 unfreeze i2; at a1 freeze i2; wait 1s
-			hang i1
-			fork p1 1; fork p2 1; fork p3 1
-			update p1 3; update p2 3; update p3 3; wait 18s
-			wipe i3; wait 10s
-			resume i1; wait 20s; at a1 unfreeze i2`)
-		for _, r := range w.allRecords() {
-			w.within(5*time.Minute, r.name+" is replicated without an operator", func() (err error) {
-				w.locked(func() { err = expect(len(w.holders(r)) != 1, "it is only on %v", w.holders(r)) })
-				return err
-			})
-		}
-		w.do("settle")
-	})
-}

@@ -105,10 +105,10 @@ func TestDamageIsNotRepairedFromAStaleReplica(t *testing.T) {
 	})
 }
 
-// The undamaged replica, i2, has missed only a removal, and the publisher is dead. The repair of i1 waits for i2, so i2 must merge the
+// The undamaged replica, i2, has missed only a removal, and the publisher is dead. The repair of i1 waits for i2, so i2 must get the
 // removal from the damaged store.
-func TestDamageIsRepairedAfterTheSourceHasMergedARemoval(t *testing.T) {
-	run(t, "indexers=2 replicas=2 frontends=1 unobserved uncached", func(w *world) {
+func TestDamageIsRepairedAfterTheSourceHasAppliedARemoval(t *testing.T) {
+	run(t, "indexers=2 replicas=2 frontends=1 unobserved", func(w *world) {
 		i1 := w.machine("i1")
 		w.do("publish p1 30; wait 10s; cut i2 publishers; cut i2 i1; withdraw p1 3; wait 10s; die p1")
 		w.damagePostings(i1)
@@ -116,23 +116,6 @@ func TestDamageIsRepairedAfterTheSourceHasMergedARemoval(t *testing.T) {
 		w.do("wait 10s; heal")
 		w.awaitRestored(i1, 1, 3*time.Minute)
 		w.do("settle")
-	})
-}
-
-// The damaged store, i1, is the only one with some content. If i2 merged it, i2 would report a complete replica without the lost postings.
-func TestDamagedStoreSuppliesNoContentToAMerge(t *testing.T) {
-	run(t, "indexers=2 replicas=2 frontends=1 unobserved uncached", func(w *world) {
-		i1 := w.machine("i1")
-		w.do("publish p1 30; wait 10s; cut i2 publishers; cut i2 i1; publish p1 5; wait 10s; die p1")
-		w.damagePostings(i1)
-		i1.runJob(admin.JobCheck)
-		w.do("wait 10s; heal; wait 4m")
-		if got := strings.Count(w.log.String(), "the other replica is damaged"); got != 1 {
-			t.Errorf("the log reports the obstacle %d times, want once", got)
-		}
-		if detail := w.damageOf(i1); !strings.Contains(detail, "no other replica has all content of 1 publisher") {
-			t.Errorf("health reports %q, want the publisher that cannot be restored", detail)
-		}
 	})
 }
 
@@ -159,7 +142,7 @@ func TestDamageThatRecursNeedsANewDisk(t *testing.T) {
 const damageRows = "flip i1 rows; flip i1 rows; flip i1 rows; flip i1 rows"
 
 func TestDamageOfRowsReplacesTheStore(t *testing.T) {
-	run(t, "indexers=2 replicas=2 frontends=1 uncached", func(w *world) {
+	run(t, "indexers=2 replicas=2 frontends=1", func(w *world) {
 		i1 := w.machine("i1")
 		i1.configureIndexer = func(cfg *indexer.Config) { cfg.ScrubInterval = time.Minute }
 		w.do(deadPublisher + "; stop i1; start i1; wait 5s")

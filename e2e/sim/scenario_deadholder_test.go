@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// The holders i1 and i2 have content beyond lost entries. Their checkpoints have passed those entries, but the owners are stuck there.
-// The assigner must see when the others have the content of i1, although it knows that indexer only from the pool map.
+// The holders i1 and i2 have content beyond lost entries. The assigner must see when the others have the content of i1, although it
+// knows that indexer only from the pool map.
 func TestNewAssignerReplacesADeadHolderOfABrokenChain(t *testing.T) {
 	run(t, "indexers=2 replicas=2 frontends=1 sizes=4096", func(w *world) {
 		w.do(`

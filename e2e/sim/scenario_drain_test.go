@@ -11,51 +11,23 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/assigner"
 	"github.com/signpost-index/signpost/indexer"
-	"github.com/signpost-index/signpost/internal/cluster/protocol"
 )
 
-// hasOneReplica checks that a publisher has exactly one owner, and that the owner has caught up. For each advertisement, exactly one
-// running indexer must report a range of the chain that includes it, and only that indexer may store its content.
+// hasOneReplica checks that a publisher has exactly one owner, which has caught up, and that exactly one running indexer stores the content
+// of each advertisement.
 func (w *world) hasOneReplica(p *publisher) error {
-	// height returns the 1-based position of an advertisement in the chain, or 0 for an empty link.
-	height := func(link string) int {
-		return 1 + slices.IndexFunc(p.chain, func(a *ad) bool { return a.cid.String() == link })
-	}
 	var owners []*machine
-	covering := make([][]*machine, len(p.chain))
 	for _, ix := range w.running(indexerKind) {
-		coverage, err := ix.admin().Coverage(w.ctx)
-		if err != nil {
-			return err
-		}
-		i := slices.IndexFunc(coverage.Publishers, func(c admin.CoveredPublisher) bool { return c.Publisher == p.id })
-		if i < 0 {
-			continue
-		}
-		got := coverage.Publishers[i]
-		if got.Role == admin.RoleOwner {
+		if ix.roleFor(p).Role == admin.RoleOwner {
 			owners = append(owners, ix)
-			if coverage.Frozen || got.Mark != p.head().String() || len(got.Gaps) > 0 || got.More {
-				return fmt.Errorf("%s has not caught up with %s: %+v", ix, p.name, got)
-			}
-		}
-		for n, a := range p.chain {
-			if got.Log != nil && ix.has(a.record) { // a report of segments does not say which advertisements they have
-				covering[n] = append(covering[n], ix)
-			}
-		}
-		for _, r := range got.Ranges {
-			if r.To == "" && got.Role != admin.RoleOwner {
-				return fmt.Errorf("%s has an open range of %s, but is not its owner", ix, p.name)
-			}
-			for n := height(r.From); n < height(cmp.Or(r.To, p.head().String())); n++ {
-				covering[n] = append(covering[n], ix)
+			if err := ix.hasCaughtUp(p); err != nil {
+				return err
 			}
 		}
 	}
-	for n, a := range p.chain {
-		if holders := w.holders(a.record); len(covering[n]) != 1 || !slices.Equal(holders, covering[n]) {
-			return fmt.Errorf("%s is in the ranges of %v, and stored on %v; want one indexer", a.record.name, covering[n], holders)
+	for _, a := range p.chain {
+		if holders := w.holders(a.record); len(holders) != 1 {
+			return fmt.Errorf("%s is stored on %v, want one indexer", a.record.name, holders)
 		}
 	}
 	return expect(len(owners) == 1, "%s has the owners %v, want one", p.name, owners)
@@ -78,7 +50,7 @@ func (w *world) awaitOneReplica(limit time.Duration) {
 // owner returns the running indexer to which a publisher is assigned, or nil.
 func (w *world) owner(p *publisher) *machine {
 	for _, ix := range w.running(indexerKind) {
-		if slices.ContainsFunc(ix.roles(), func(r admin.PublisherRole) bool { return r.Publisher == p.id && r.Role == admin.RoleOwner }) {
+		if ix.roleFor(p).Role == admin.RoleOwner {
 			return ix
 		}
 	}
@@ -183,12 +155,7 @@ func TestCopySurvivesCrashes(t *testing.T) {
 		for n, victim := range []*machine{target, source, target} {
 			awaitCopied(0.3 + 0.15*float64(n))
 			stored := target.countStored(records[0])
-			w.t.Logf("%s crashes when the target has %d of %d multihashes", victim, stored, perContext)
-			if protocol.Segments {
-				w.must(expect(stored == 0, "the target shows %d multihashes of an unfinished copy", stored))
-			} else {
-				w.must(expect(stored > 0 && stored < perContext, "the target has %d of %d multihashes, want a part", stored, perContext))
-			}
+			w.must(expect(stored == 0, "the target shows %d multihashes of an unfinished copy", stored))
 			w.do("crash " + victim.name + "; start " + victim.name)
 		}
 		source.retire(time.Minute)

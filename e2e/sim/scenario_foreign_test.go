@@ -6,15 +6,11 @@ import (
 	"time"
 
 	"github.com/signpost-index/signpost/indexer"
-	"github.com/signpost-index/signpost/internal/cluster/protocol"
 )
 
 // An indexer without the pool's index secret continues a chain from the checkpoint of a frozen one, which keeps applying removals. Lookups
 // need both. A drain then makes a third indexer read the whole chain.
 func TestForeignMemberContinuesAFrozenOne(t *testing.T) {
-	if !protocol.Segments {
-		t.Skip("only a pool with segments has foreign members")
-	}
 	secrets := map[string]func(name string) []byte{
 		"no secret":     func(string) []byte { return nil },
 		"other secrets": func(name string) []byte { return bytes.Repeat([]byte(name), len(indexSecret)/len(name)) },

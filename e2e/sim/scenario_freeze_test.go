@@ -16,31 +16,20 @@ import (
 	"github.com/signpost-index/signpost/assigner"
 	"github.com/signpost-index/signpost/indexer"
 	"github.com/signpost-index/signpost/ingest/schema"
-	"github.com/signpost-index/signpost/internal/cluster/protocol"
 )
 
-// hasRange checks that an indexer has exactly the advertisements p.chain[from:to], and no other content of the publisher. If that range
-// includes the head, the indexer must also be the owner and have caught up.
-func (m *machine) hasRange(p *publisher, from, to int) error {
-	coverage, err := m.admin().Coverage(m.w.ctx)
-	i := slices.IndexFunc(coverage.Publishers, func(c admin.CoveredPublisher) bool { return c.Publisher == p.id })
-	if err != nil || i < 0 {
-		return fmt.Errorf("%s does not report %s: %v", m, p.name, err)
+// hasPart checks that an indexer has exactly the content of p.chain[from:to]. If that includes the head, the indexer must also be the
+// owner and have caught up. Otherwise it must be a holder.
+func (m *machine) hasPart(p *publisher, from, to int) error {
+	want := admin.RoleHolder
+	if to == len(p.chain) {
+		want = admin.RoleOwner
+		if err := m.hasCaughtUp(p); err != nil {
+			return err
+		}
 	}
-	got, isOwner := coverage.Publishers[i], to == len(p.chain)
-	var after, upTo string
-	if from > 0 {
-		after = p.chain[from-1].cid.String()
-	}
-	if !isOwner {
-		upTo = p.chain[to-1].cid.String()
-	}
-	hasOtherRanges := got.Log == nil && !slices.Equal(got.Ranges, []admin.Range{{From: after, To: upTo}})
-	if hasOtherRanges || (got.Role == admin.RoleOwner) != isOwner {
-		return fmt.Errorf("%s reports %+v, want the range from %q to %q", m, got, after, upTo)
-	}
-	if isOwner && (coverage.Frozen || got.Mark != p.head().String() || len(got.Gaps) > 0 || got.More) {
-		return fmt.Errorf("%s has not caught up: %+v", m, got)
+	if got := m.roleFor(p).Role; got != want {
+		return fmt.Errorf("%s has the role %q for %s, want %q", m, got, p.name, want)
 	}
 	for n, a := range p.chain {
 		if a != a.record.added {
@@ -48,7 +37,7 @@ func (m *machine) hasRange(p *publisher, from, to int) error {
 		}
 		isWithin := from <= n && n < to
 		if has := m.has(a.record); has && !isWithin || !has && isWithin && a.record.removal == nil {
-			return fmt.Errorf("%s has %s: %v; want that only within its range", m, a.record.name, has)
+			return fmt.Errorf("%s has %s: %v; want that only within its part", m, a.record.name, has)
 		}
 	}
 	return nil
@@ -57,8 +46,8 @@ func (m *machine) hasRange(p *publisher, from, to int) error {
 // awaitSplit waits until the indexer first has the oldest n advertisements of p, and the indexer owner has the rest.
 func (w *world) awaitSplit(p *publisher, n int, first, owner *machine) {
 	w.t.Helper()
-	w.within(10*time.Second, "the ranges join", func() error {
-		return errors.Join(first.hasRange(p, 0, n), owner.hasRange(p, n, len(p.chain)))
+	w.within(10*time.Second, "the chain is divided", func() error {
+		return errors.Join(first.hasPart(p, 0, n), owner.hasPart(p, n, len(p.chain)))
 	})
 }
 
@@ -77,8 +66,8 @@ func TestFreezeHandsOffAPublisher(t *testing.T) {
 		w.must(frozen.admin().Freeze(w.ctx))
 		w.must(isFrozen())
 		w.within(15*time.Second, "the handoff", func() error {
-			got, isAssigned := other.assignment(p)
-			return expect(isAssigned && (protocol.Segments || got.Continued == frozen.id), "got %+v, want it continued from %s", got, frozen)
+			_, isAssigned := other.assignment(p)
+			return expect(isAssigned, "%s is not assigned to %s", p.name, other)
 		})
 		w.must(w.frontendsFind(w.records...))
 		publishAndWithdraw := func(old int) {
@@ -119,7 +108,7 @@ func TestUnfreezeFetchesContentNotHandedOff(t *testing.T) {
 		w.must(ix.answers(skipped.multihashes[0], http.StatusNotFound, nil))
 		w.must(ix.admin().Unfreeze(w.ctx))
 		w.awaitContent(15 * time.Second)
-		w.within(5*time.Second, "it owns the whole chain", func() error { return ix.hasRange(p, 0, len(p.chain)) })
+		w.within(5*time.Second, "it owns the whole chain", func() error { return ix.hasPart(p, 0, len(p.chain)) })
 	})
 }
 
@@ -136,7 +125,7 @@ func TestFreezeOfTheOnlyActiveIndexerActivatesAStandby(t *testing.T) {
 		for _, p := range w.publishers[:4] {
 			w.awaitSplit(p, 1, active, standby)
 		}
-		w.within(5*time.Second, "the standby owns p5", func() error { return standby.hasRange(w.publisher("p5"), 0, 1) })
+		w.within(5*time.Second, "the standby owns p5", func() error { return standby.hasPart(w.publisher("p5"), 0, 1) })
 	})
 }
 
@@ -235,10 +224,7 @@ func TestFreezeHandsOffManyPublishers(t *testing.T) {
 
 		w.must(from.admin().Freeze(w.ctx))
 		w.within(5*time.Second, "the handoff", func() error {
-			continues := func(r admin.PublisherRole) bool {
-				return r.Role == admin.RoleOwner && (r.Log != nil || r.Continued == from.id) && r.Height == 1
-			}
-			return hasAll(to, continues)
+			return hasAll(to, func(r admin.PublisherRole) bool { return r.Role == admin.RoleOwner && r.Height == 1 })
 		})
 		w.within(15*time.Second, "the frozen indexer keeps only its content", func() error {
 			return hasAll(from, func(r admin.PublisherRole) bool { return r.Role == admin.RoleHolder })
@@ -250,10 +236,10 @@ func TestFreezeHandsOffManyPublishers(t *testing.T) {
 	})
 }
 
-// Only i1 has applied the newest advertisement, and it loses the content in a restore. i2 has skipped it during a freeze, so its
-// replica does not show what i1 has lost.
+// Only i1 has applied the newest advertisement, and it loses the content in a restore. i2 was frozen, and cannot fetch that
+// content any more.
 func TestRestoreWaitsForAnAdThatTheOtherReplicaHasSkipped(t *testing.T) {
-	run(t, "indexers=2 replicas=2 frontends=1 uncached", func(w *world) {
+	run(t, "indexers=2 replicas=2 frontends=1", func(w *world) {
 		w.do("publish p1 2; wait 20s; snapshot i1; at a1 freeze i2; wait 5s")
 		w.do("publish p1 1; wait 20s; lose-entries p1 0; crash i1; at a1 unfreeze i2; wait 1m; restore i1; wait 10s")
 		w.throughout(2*time.Minute, func() error {

@@ -5,10 +5,10 @@ import (
 	"time"
 )
 
-// i2 cannot read the start of a chain, which the publisher has lost and no cache has any more. It must get that part from i1, although
-// the publisher keeps advertising, so that its replica never stops changing.
-func TestGrowingChainWithAGapIsMerged(t *testing.T) {
-	run(t, "indexers=2 replicas=2 frontends=1 uncached", func(w *world) {
+// i2 cannot read the start of a chain, which the publisher has lost. It must get that part from i1, although
+// the publisher keeps advertising, so that the log never stops growing.
+func TestGrowingChainWithAGapIsCopied(t *testing.T) {
+	run(t, "indexers=2 replicas=2 frontends=1", func(w *world) {
 		w.do("publish p1 1; settle; crash i2; publish p1 3; wait 20s; lose-ad p1 1; publish p1 1; wait 20s")
 		older, p := w.allRecords(), w.publisher("p1")
 		defer w.inBackground(4*time.Second, func(int) error {

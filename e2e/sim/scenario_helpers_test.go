@@ -249,6 +249,23 @@ func (m *machine) roles() []admin.PublisherRole {
 	return roles.Publishers
 }
 
+// roleFor returns the indexer's role for a publisher, or the zero value.
+func (m *machine) roleFor(p *publisher) admin.PublisherRole {
+	for _, role := range m.roles() {
+		if role.Publisher == p.id {
+			return role
+		}
+	}
+	return admin.PublisherRole{}
+}
+
+// hasCaughtUp checks that an indexer is not frozen, and has processed a publisher's whole chain.
+func (m *machine) hasCaughtUp(p *publisher) error {
+	role, frozenBy := m.roleFor(p), m.frozenBy()
+	isCurrent := frozenBy == "" && role.Mark == p.head().String() && role.Gaps == 0 && role.Pending == 0
+	return expect(isCurrent, "%s has not caught up with %s: it is frozen by %q, and has the role %+v", m, p.name, frozenBy, role)
+}
+
 // ownerAndOther returns the indexer to which a publisher is assigned in a pool of two, and the other one.
 func (w *world) ownerAndOther(p *publisher) (owner, other *machine) {
 	w.t.Helper()

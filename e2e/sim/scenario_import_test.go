@@ -23,6 +23,9 @@ import (
 	"github.com/signpost-index/signpost/e2e/internal/simdisk"
 	"github.com/signpost-index/signpost/e2e/internal/simnet"
 	"github.com/signpost-index/signpost/indexer"
+	"github.com/signpost-index/signpost/internal/content/facts"
+	"github.com/signpost-index/signpost/internal/content/segment"
+	"github.com/signpost-index/signpost/internal/replicas/placement"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -36,7 +39,7 @@ func (m *machine) importRecords(checkpoint cid.Cid, records ...*record) {
 	w.must(err)
 	disk, err := simdisk.Mount(dir, m.image)
 	w.must(err)
-	st, err := store.OpenUnconverted(store.Config{Dir: filepath.Join(dir, "store"), FS: disk, Secret: indexSecret, MemoryBytes: 16 << 20})
+	st, err := store.OpenImport(store.Config{Dir: filepath.Join(dir, "store"), FS: disk, Secret: indexSecret, MemoryBytes: 16 << 20})
 	w.must(err)
 	defer func() {
 		w.must(st.Close())
@@ -44,8 +47,8 @@ func (m *machine) importRecords(checkpoint cid.Cid, records ...*record) {
 		w.must(err)
 	}()
 	if checkpoint.Defined() {
-		w.must(st.SetMark(p.id, store.AdRef{Ad: checkpoint, Pos: 1 << 32}))
-		w.must(st.Inventory.AddImportedAds([]cid.Cid{checkpoint}))
+		w.must(st.SetMark(p.id, checkpoint))
+		w.must(st.AddAds([]cid.Cid{checkpoint}))
 	}
 	_, err = st.UpdatePublisherState(p.id, func(*store.PublisherState) {})
 	w.must(err)
@@ -55,10 +58,11 @@ func (m *machine) importRecords(checkpoint cid.Cid, records ...*record) {
 		Publisher:      p.id,
 		PublisherAddrs: []string{p.announcement().Publisher.Addrs[0].String()},
 	}))
-	loader, err := st.Bulk.Loader("test")
+	loader, err := st.Loader()
 	w.must(err)
 	for _, r := range records {
-		ids, err := loader.Add([]store.LoadRecord{{Publisher: p.id, Provider: p.id, ContextID: []byte(r.name), Metadata: r.metadata}})
+		body := facts.Body{Provider: p.id, ContextID: []byte(r.name), Metadata: r.metadata}
+		ids, err := loader.Add([]store.LoadRecord{{Publisher: p.id, Body: body}})
 		w.must(err)
 		var batch []store.Posting
 		for _, mh := range r.multihashes {
@@ -113,7 +117,6 @@ func TestImportedContentSurvivesDrains(t *testing.T) {
 		w.ok(w.machine("a1").operator().Clean(w.ctx, false, assigner.Wish{}))
 		second.drain()
 		first.drain()
-		// The target cannot fetch the removals from the dead publisher, so each deletion waits until it has tried to merge them.
 		first.retire(90 * time.Second)
 		second.retire(time.Minute)
 		w.must(w.machine("i3").finds(w.records...))
@@ -129,8 +132,9 @@ func TestImportedContentIsReplicated(t *testing.T) {
 		imported.importRecords(p.head(), offChain, inChain)
 		w.do("heal")
 		w.within(30*time.Second, "the copy is complete", func() error {
-			roles := other.roles()
-			return errors.Join(other.finds(w.records...), expect(len(roles) == 1 && !roles[0].Filling, "got the roles %+v", roles))
+			target, source := other.roleFor(p).Log, imported.roleFor(p).Log
+			isPromised := target != nil && source != nil && placement.Covers([]segment.Report{target.Report}, source.Report)
+			return errors.Join(other.finds(w.records...), expect(isPromised, "got the report %+v, want all of %+v", target, source))
 		})
 		w.awaitContent(10 * time.Second)
 		imported.stop()

@@ -148,7 +148,7 @@ func TestDNSNameDefinesThePool(t *testing.T) {
 		third.awaitState(noticed, assigner.StateActive)
 		w.do("publish p5 1")
 		w.awaitOneReplica(noticed)
-		w.must(third.hasRange(w.publisher("p5"), 0, 1))
+		w.must(third.hasPart(w.publisher("p5"), 0, 1))
 		onlyOnThird := w.records[len(w.records)-1].multihashes[0]
 
 		third.stop()

@@ -115,7 +115,7 @@ func TestPowerLossKeepsMissesInconclusive(t *testing.T) {
 // A frontend that has just started knows nothing about the indexers. Its first lookups must still omit removed content, even if one
 // indexer has missed the removal. A hung indexer prolongs the frontend's first poll.
 func TestNewFrontendDoesNotReturnRemovedContent(t *testing.T) {
-	run(t, "indexers=3 replicas=3 frontends=2 uncached", func(w *world) {
+	run(t, "indexers=3 replicas=3 frontends=2", func(w *world) {
 		w.do("publish p1 3; wait 20s; crash i2; wait 5s; withdraw p1 0; wait 20s; die p1; crash f2; start i2; hang i3")
 		frontend := w.machine("f2")
 		frontend.start()

@@ -5,9 +5,9 @@ import (
 	"time"
 )
 
-// A merge of p1 takes several minutes over a slow link. A replica of p2 that is missing altogether must not wait for it.
-func TestMissingReplicaIsRestoredBeforeAMergeEnds(t *testing.T) {
-	run(t, "indexers=2 replicas=2 frontends=1 uncached bandwidth=2", func(w *world) {
+// A copy of p1 takes several minutes over a slow link. A replica of p2 that is missing altogether must not wait for it.
+func TestMissingReplicaIsRestoredBeforeALongCopyEnds(t *testing.T) {
+	run(t, "indexers=2 replicas=2 frontends=1 bandwidth=2", func(w *world) {
 		w.do("at a1 replication p2 1; publish p2 3; settle")
 		urgent, target := w.allRecords(), "i1"
 		if w.owner(w.publisher("p2")) == w.machine("i1") {

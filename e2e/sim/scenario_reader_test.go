@@ -8,18 +8,10 @@ import (
 	"time"
 
 	"github.com/signpost-index/signpost/api/admin"
-	"github.com/signpost-index/signpost/internal/cluster/protocol"
 	"github.com/signpost-index/signpost/internal/replicas/placement"
 )
 
 // These tests check what users gain if one indexer reads a chain, and the others copy.
-
-func requireSegments(t *testing.T) {
-	t.Helper()
-	if !protocol.Segments {
-		t.Skip("without segments, each replica reads the chain")
-	}
-}
 
 // reader returns the indexer that reads the publisher's chain.
 func (p *publisher) reader() *machine {
@@ -42,7 +34,6 @@ func (m *machine) compactedStore() admin.StoreStatus {
 }
 
 func TestPoolFetchesAsMuchAsOneMachine(t *testing.T) {
-	requireSegments(t)
 	t.Parallel()
 	fetchedBy := func(pool string) (bytes int) {
 		s, err := parseShape(strings.Fields(pool))
@@ -71,7 +62,6 @@ func TestPoolFetchesAsMuchAsOneMachine(t *testing.T) {
 }
 
 func TestFailedReaderIsReplacedWithinTenSeconds(t *testing.T) {
-	requireSegments(t)
 	for _, fault := range []string{"crash %s", "hang %s", "cut %s publishers"} {
 		t.Run(strings.Fields(fault)[0], func(t *testing.T) {
 			run(t, "indexers=3 replicas=2 frontends=1 unobserved", func(w *world) {
@@ -89,7 +79,6 @@ func TestFailedReaderIsReplacedWithinTenSeconds(t *testing.T) {
 }
 
 func TestFrozenIndexerStopsGrowing(t *testing.T) {
-	requireSegments(t)
 	const laterAds = 1000
 	run(t, "indexers=2 replicas=1 frontends=1 unobserved", func(w *world) {
 		w.do("publish p1 10; wait 10s")
@@ -104,7 +93,6 @@ func TestFrozenIndexerStopsGrowing(t *testing.T) {
 }
 
 func TestReplacementScansEachSourceOnce(t *testing.T) {
-	requireSegments(t)
 	run(t, "indexers=3 replicas=2 frontends=1 unobserved", func(w *world) {
 		for n := range 12 {
 			w.do(fmt.Sprintf("publish p%d 3 300", n+1))

@@ -5,11 +5,9 @@ import (
 	"time"
 
 	"github.com/signpost-index/signpost/api/admin"
-	"github.com/signpost-index/signpost/internal/cluster/protocol"
 )
 
-// A publisher was handed off before an operator deleted its content. A resync restores the content of the holder's range too, although
-// the holder ingests nothing.
+// A publisher was handed off before an operator deleted its content. A resync at the owner also restores what the holder had.
 func TestResyncRestoresTheDeletedContentOfAHolder(t *testing.T) {
 	run(t, "indexers=2 replicas=1", func(w *world) {
 		p := w.publisher("p1")
@@ -23,9 +21,6 @@ func TestResyncRestoresTheDeletedContentOfAHolder(t *testing.T) {
 		w.must(w.allowInPool(p))
 		w.do("wait 30s")
 		w.must(expect(w.frontendsFind(w.records[0]) != nil, "the deleted content is found before the resync"))
-		if !protocol.Segments { // otherwise, the holder has nothing left, and the owner's resync suffices
-			w.must(holder.admin().Sync(w.ctx, p.id, admin.SyncOptions{Resync: true}))
-		}
 		w.must(owner.admin().Sync(w.ctx, p.id, admin.SyncOptions{Resync: true}))
 		w.within(2*time.Minute, "all content is found", func() error { return w.frontendsFind(w.records...) })
 	})

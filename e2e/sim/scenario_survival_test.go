@@ -8,8 +8,10 @@ import (
 	"time"
 
 	"github.com/signpost-index/signpost/api/health"
-	"github.com/signpost-index/signpost/internal/cluster/protocol"
 )
+
+// lagText is the pattern of the words for a replica that is behind.
+const lagText = `has not applied the last \d+ entries`
 
 // awaitSurvival waits until the assigner's health report has a survival statement that matches pattern, and returns the report. That
 // statement says whether the pool would survive the loss of an indexer.
@@ -37,7 +39,7 @@ func TestSurvivalNamesItsObstacle(t *testing.T) {
 		w.awaitSurvival(10*time.Second, survives)
 
 		w.do("cut i2 publishers; cut i2 i1; publish p1 2; wait 5s; die p1; wait 25s")
-		report := w.awaitSurvival(0, "not survive.* "+lagText("has 3 of the 5 advertisements"))
+		report := w.awaitSurvival(0, "not survive.* "+lagText)
 		if !slices.ContainsFunc(report.Conditions, func(c health.Condition) bool { return c.Code == health.ReplicaBehind }) {
 			t.Errorf("got the conditions %v, want %s", report.Conditions, health.ReplicaBehind)
 		}
@@ -53,15 +55,13 @@ func TestSurvivalNamesItsObstacle(t *testing.T) {
 func TestSurvivalIsNotClaimedWhileAnEmptyDiskFills(t *testing.T) {
 	run(t, "indexers=2 replicas=2 frontends=1", func(w *world) {
 		w.do("publish p1 30; wait 1m; slow p1 1s")
-		if protocol.Segments {
-			w.do("cut i1 i2") // a copy would take only a moment
-		}
+		w.do("cut i1 i2") // a copy would take only a moment
 		w.do("wipe i1; wait 5s")
 		for range 10 {
 			w.awaitSurvival(0, "not survive")
 			time.Sleep(2 * time.Second)
 		}
-		w.awaitSurvival(0, lagText(`has \d+ of the 30 advertisements`))
+		w.awaitSurvival(0, lagText)
 		w.do("mend i1")
 		w.awaitSurvival(2*time.Minute, "^the pool would survive")
 	})
@@ -80,12 +80,4 @@ func TestPublisherThatHangsUpKeepsThePoolHealthy(t *testing.T) {
 		w.do("publish p1 3; wait 20s; publish p1 3; withdraw p1 1; withdraw p1 3; publish p1 2; wait 30s")
 		w.must(expect(w.healthy(), "the pool is not healthy"))
 	})
-}
-
-// lagText returns the pattern of the words for a replica that is behind, given the pattern for a pool without segments.
-func lagText(ofRanges string) string {
-	if protocol.Segments {
-		return `has not applied the last \d+ entries`
-	}
-	return ofRanges
 }

@@ -1,7 +1,6 @@
 package sim
 
 import (
-	"fmt"
 	"testing"
 	"time"
 
@@ -9,7 +8,7 @@ import (
 	"github.com/signpost-index/signpost/internal/serve/membership"
 )
 
-// This file tests freezes that end automatically, and what many of them leave behind.
+// This file tests freezes that end automatically.
 
 // checkNoMachineNeeded ends the test if health asks for a machine.
 func (w *world) checkNoMachineNeeded() {
@@ -17,16 +16,6 @@ func (w *world) checkNoMachineNeeded() {
 	report, err := w.primary().askHealth(membership.Pool)
 	w.must(err)
 	w.must(expect(report.Needed.Count() == 0, "health asks for %d machines, want none: %v", report.Needed.Count(), report.Conditions))
-}
-
-// countRanges returns the number of ranges and spans that all members report.
-func (w *world) countRanges() (ranges int) {
-	for _, m := range w.members() {
-		for _, role := range m.roles() {
-			ranges += len(role.Ranges) + len(role.Spans)
-		}
-	}
-	return ranges
 }
 
 // frozenBy returns the cause of an indexer's freeze, or "" if it is not frozen.
@@ -75,7 +64,6 @@ func TestFullMachineStaysNearItsQuota(t *testing.T) {
 		for range 20 {
 			w.do("turnover p1 3; wait 25s")
 			w.must(expect(entries() > full*2/3, "the indexer has %d live entries, want nearly the %d that fit", entries(), full))
-			w.must(expect(w.countRanges() <= 5, "the indexer has %d ranges, want at most 5", w.countRanges()))
 		}
 	})
 }
@@ -91,23 +79,4 @@ func TestPoolReusesAnEmptiedMachine(t *testing.T) {
 		w.do("settle")
 		w.checkNoMachineNeeded()
 	})
-}
-
-// Each machine is briefly full in turn, many times. The first contexts stay, and all others are soon removed.
-func TestRangesDoNotGrowWithHistory(t *testing.T) {
-	for _, tc := range []struct{ indexers, replicas, maxRanges int }{{2, 1, 8}, {3, 2, 11}} {
-		t.Run(fmt.Sprint(tc.replicas, "-replicas"), func(t *testing.T) {
-			run(t, fmt.Sprintf("indexers=%d replicas=%d frontends=1 sizes=4096", tc.indexers, tc.replicas), func(w *world) {
-				w.do("publish p1 4 50; wait 10s")
-				for n := range 18 {
-					w.do(fmt.Sprintf("fill i%d 5s; wait 5s; withdraw p1 0; publish p1 1 50; wait 15s", n%tc.indexers+1))
-				}
-				w.within(5*time.Minute, "empty ranges are reclaimed", func() error {
-					time.Sleep(10 * time.Second)
-					return expect(w.countRanges() <= tc.maxRanges, "the pool has %d ranges, want at most %d", w.countRanges(), tc.maxRanges)
-				})
-				w.do("settle; probe i1; die p1; replace i2 drained")
-			})
-		})
-	}
 }

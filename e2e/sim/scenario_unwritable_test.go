@@ -27,7 +27,7 @@ func TestUnwritableIndexerIsReplaced(t *testing.T) {
 func TestUnwritableIndexerIsNotTheOnlySourceOfACopy(t *testing.T) {
 	for _, failed := range []string{"i1", "i2", "i3"} {
 		t.Run(failed, func(t *testing.T) {
-			run(t, "indexers=3 replicas=3 frontends=1 uncached", func(w *world) {
+			run(t, "indexers=3 replicas=3 frontends=1", func(w *world) {
 				w.do("publish p1 6; wait 20s; die p1; disk " + failed + " read-only; publish p2 1; wait 5s; at a1 add i4; wait 7m")
 				w.locked(func() {
 					if r := w.records[0]; !w.existing("i4").has(r) {

@@ -12,7 +12,6 @@ import (
 
 	"github.com/signpost-index/signpost/api/health"
 	"github.com/signpost-index/signpost/assigner"
-	"github.com/signpost-index/signpost/internal/cluster/protocol"
 )
 
 // waitText returns a pattern for the assigner's explanation that an operation is waiting for an indexer to get the content of p.
@@ -59,10 +58,7 @@ func TestDrainExplainsWait(t *testing.T) {
 		w.do("publish p1 3; wait 5s; crash i2; publish p1 2; wait 5s; die p1; cut i2 i1; start i2")
 		w.machine("i1").drain()
 		w.do("at a1 replication p1 1")
-		want := waitText(p, w.machine("i2"), "is behind: it has 3 of the 5 advertisements")
-		if protocol.Segments { // i1 drops the segment that both have
-			want = waitText(p, w.machine("i2"), "is behind: it has 0 of the 2 advertisements")
-		}
+		want := waitText(p, w.machine("i2"), "is behind: it has 0 of the 2 advertisements") // i1 drops the segment that both have
 		w.within(20*time.Second, "the assigner explains the drain", func() error { return a.explainsDrain(want) })
 		w.throughout(30*time.Second, func() error { return expect(a.stuckDrain() == "", "the drain is stuck too early") })
 		w.within(40*time.Second, "health explains the drain", func() error { return mentions("health", a.stuckDrain(), want) })
@@ -86,11 +82,7 @@ func TestDrainIsNotStuckIfSlow(t *testing.T) {
 		w.net.Throttle(target.addr, source.addr, 2<<10)
 		source.drain()
 		w.do("wait 75s")
-		reason := "lacks the older advertisements"
-		if protocol.Segments {
-			reason = "is behind: it has 0 of the 1 advertisements"
-		}
-		w.must(a.explainsDrain(waitText(p, target, reason)))
+		w.must(a.explainsDrain(waitText(p, target, "is behind: it has 0 of the 1 advertisements")))
 		w.must(expect(a.stuckDrain() == "", "got the stuck drain %q during a copy", a.stuckDrain()))
 	})
 }
@@ -108,11 +100,7 @@ func TestUpgradeExplainsWait(t *testing.T) {
 				return mentions("the step", page.Tasks[0].Steps[0].Text, want)
 			}
 		}
-		reason := "is behind: it has 3 of the 5 advertisements"
-		if !protocol.Segments {
-			reason += ", and cannot reach the publisher"
-		}
-		want := waitText(p, w.machine("i2"), reason)
+		want := waitText(p, w.machine("i2"), "is behind: it has 3 of the 5 advertisements")
 		w.within(5*time.Second, "the upgrade says why it waits", stepSays(want))
 		w.do("mend i2")
 		w.within(time.Minute, "the upgrade continues", stepSays(regexp.MustCompile("may be restarted now")))

@@ -28,9 +28,6 @@ type shape struct {
 	anyPublisher bool
 	// poolFile makes the assigners read the pool's initial indexers from a file.
 	poolFile bool
-	// uncached disables the indexers' cache of recent blocks. Replicas must then repair every difference by merging their stores, as
-	// they do for differences that are too old for the cache.
-	uncached bool
 	// overlapping says that faults may overlap. Lookups may then fail, and the pool may need the command that its health names.
 	overlapping bool
 	// sizesKiB has the disk quotas that the indexers get in turn. If it is empty, content never fills a disk.
@@ -56,8 +53,6 @@ func parseShape(words []string) (shape, error) {
 			s.stopped = true
 		case word == "unobserved":
 			s.unobserved = true
-		case word == "uncached":
-			s.uncached = true
 		case word == "overlapping":
 			s.overlapping = true
 		case word == "same-settings":
@@ -135,9 +130,6 @@ func (s script) String() string {
 	if s.shape.poolFile {
 		pool += " pool-file"
 	}
-	if s.shape.uncached {
-		pool += " uncached"
-	}
 	if s.shape.overlapping {
 		pool += " overlapping"
 	}
@@ -149,7 +141,7 @@ func (s script) play(t *testing.T) *world {
 	s.shape.anyPublisher = slices.ContainsFunc(s.steps, func(step string) bool { return strings.HasPrefix(step, "share ") })
 	return simulate(t, s.shape, func(w *world) {
 		w.locked(func() { w.verdicts.enabled = true })
-		w.tasks.Go(w.watchClaims)
+		w.tasks.Go(w.watchPromises)
 		for _, step := range s.steps {
 			w.do(step)
 			if _, failed := w.newBug(); failed {

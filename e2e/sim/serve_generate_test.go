@@ -117,7 +117,6 @@ func generateSingleFaults(seed uint64, serve bool, focus *regexp.Regexp) script 
 			g.shape.indexers = 4 // so that each zone keeps an indexer during a freeze or a drain
 		}
 	}
-	g.shape.uncached = g.IntN(3) == 0
 	for range g.shape.serve + g.shape.indexers {
 		g.members = append(g.members, g.newMachine())
 	}

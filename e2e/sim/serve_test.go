@@ -32,13 +32,8 @@ const (
 	leaveTimeout = 30 * time.Second
 	// serveGrace is the value of --grace. It is shorter than the default, because virtual time costs CPU.
 	serveGrace = time.Minute
-	// readyWithin is how long a machine may take to pass /health. If a broken chain keeps it behind the other replicas, the manual
-	// allows readyAnywayWithin.
-	readyWithin       = time.Minute
-	readyAnywayWithin = 4*time.Minute + 5*time.Second
-	// readyAfterStall is how long the manual lets a machine wait without progress. A machine that joins a full pool may get only the rest
-	// of a chain, and then waits in vain for the content of the frozen machines.
-	readyAfterStall = 45 * time.Second
+	// readyWithin is how long a machine may take to pass /health.
+	readyWithin = time.Minute
 )
 
 // serveFlags are the flags that differ between the machines of a pool.
@@ -229,16 +224,8 @@ func (m *machine) joinThrough(other *machine) {
 
 // awaitReady waits until a running machine passes /health, and reports a violation if that takes too long.
 func (m *machine) awaitReady() {
-	limit := readyWithin
-	m.w.locked(func() {
-		if slices.ContainsFunc(m.w.publishers, func(p *publisher) bool { return len(p.only) > 0 }) {
-			limit = readyAnywayWithin
-		} else if m.w.shape.hasCapacity() {
-			limit += readyAfterStall
-		}
-	})
 	for start := time.Now(); m.proc != nil && !m.passesHealthCheck(); time.Sleep(100 * time.Millisecond) {
-		if time.Since(start) > limit {
+		if time.Since(start) > readyWithin {
 			m.w.locked(func() { m.w.report(violation{property: recovers, machine: m, text: "it does not become ready"}) })
 			return
 		}

@@ -4,24 +4,25 @@ import (
 	"slices"
 	"time"
 
+	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/internal/replicas/holdings"
 )
 
-// This file has the five situations in which doc/reference/exceptions.md allows a wrong answer. Each check concerns the record and the
+// This file has the situations in which doc/reference/exceptions.md allows a wrong answer. Each check concerns the record and the
 // frontend of that answer, and holds only while its cause lasts. It uses what the script has done, what the publishers have served and
-// what the stores contain, but nothing that the pool says about itself. Callers of all functions must hold world.mu.
+// what the stores contain, and of the pool's reports only who is an owner. Callers of all functions must hold world.mu.
 
 const (
 	// cutOff means that an indexer with the change is running, but the network has kept the frontend from hearing of the change.
 	cutOff knownLimit = "cut-off"
 	// allDown means that the indexers with the change have stopped before the frontend could hear of it.
 	allDown knownLimit = "all-down"
-	// noCurrentReplica means that the last replica of a record was destroyed, or that lookups need an indexer that cannot get a removal.
-	noCurrentReplica knownLimit = "no-current-replica"
-	// differentChains means that an indexer is on a branch that the publisher has abandoned, and cannot read the new one.
-	differentChains knownLimit = "different-chains"
-	// overridden means that an operator has skipped the advertisement without a comparison, or runs two indexers with one identity.
-	overridden knownLimit = "overridden"
+	// allLost means that the disks of all indexers with the change were destroyed, or replaced with older ones.
+	allLost knownLimit = "all-lost"
+	// unwritableReplica means that lookups need an indexer whose disk cannot store a removal.
+	unwritableReplica knownLimit = "unwritable-replica"
+	// sharedIdentity means that an operator runs two indexers with one identity.
+	sharedIdentity knownLimit = "shared-identity"
 )
 
 const (
@@ -47,13 +48,9 @@ func (w *world) explainMiss(f *machine, r *record, sent time.Time) knownLimit {
 	witnesses := r.added.witnesses
 	switch {
 	case r.excused:
-		return noCurrentReplica
-	case slices.ContainsFunc(r.added.skippedAt, func(m *machine) bool { return m.responds() && !m.has(r) && !m.canCompare(r) }):
-		return overridden
-	case r.givenUpReplicas() > 0:
-		return overridden
+		return allLost
 	case len(witnesses) > 0 && !slices.ContainsFunc(witnesses, hasOwnIdentity) && len(w.holders(r)) == 0:
-		return overridden
+		return sharedIdentity
 	}
 	return f.explainIgnorance(r.added, sent)
 }
@@ -98,12 +95,9 @@ func (w *world) noteStaleCause(f *machine, r *record, sent time.Time) {
 		switch {
 		case situation != "" || !f.reaches(m):
 		case m.sharesIdentity():
-			situation = overridden
-		case m.canFetch(r.removal):
-		case m.hasMissedFork(r.publisher):
-			situation = differentChains
+			situation = sharedIdentity
 		case f.dependsOn(m, r):
-			situation = noCurrentReplica
+			situation = m.explainLag(r.removal)
 		}
 	}
 	if situation == "" {
@@ -113,6 +107,34 @@ func (w *world) noteStaleCause(f *machine, r *record, sent time.Time) {
 		r.staleCauses = make(map[*machine]staleCause)
 	}
 	r.staleCauses[f] = staleCause{situation, time.Now()}
+}
+
+// explainLag returns the situation that keeps a running indexer from applying a removal, or "". Only owners can tell it of the removal.
+func (m *machine) explainLag(removal *ad) knownLimit {
+	informed := slices.DeleteFunc(m.w.members(), func(other *machine) bool {
+		if !other.responds() || !other.hasOpenStore() {
+			return true
+		}
+		isOwner := other.coverageOf(removal.record.publisher).Role == admin.RoleOwner
+		return !isOwner || !other.hasApplied(removal) && !other.canFetch(removal)
+	})
+	isConnected := func(owner *machine) bool {
+		return owner == m || m.hasReachedFor(owner, polledWithin) && owner.isSound()
+	}
+	hasLostDisk := func(x witness) bool { return !x.machine.diskLostAfter(x.since).IsZero() }
+	switch {
+	case !m.isWritable() || m.hasDamagedFile():
+		return unwritableReplica
+	case m.unlisted && m.w.shape.poolFile:
+		return cutOff
+	case slices.ContainsFunc(informed, isConnected):
+		return ""
+	case len(informed) > 0:
+		return cutOff
+	case slices.ContainsFunc(removal.witnesses, hasLostDisk):
+		return allLost
+	}
+	return allDown
 }
 
 // canFetch reports whether nothing keeps an indexer from getting an advertisement from its publisher, and applying it. After a fault,
@@ -128,12 +150,6 @@ func (m *machine) canFetch(a *ad) bool {
 	}
 	hasRetried := p.lastRequest[m.addr].After(recovered) && time.Since(recovered) > polledWithin
 	return hasRetried || time.Since(recovered) > longestSyncBackoff
-}
-
-// hasMissedFork reports whether an indexer has read some of a branch that p has abandoned, but not the start of the new branch.
-func (m *machine) hasMissedFork(p *publisher) bool {
-	hasRead := func(a *ad) bool { return m.hasFetched(a) || a == a.record.added && m.has(a.record) }
-	return slices.ContainsFunc(p.forks, func(f fork) bool { return slices.ContainsFunc(f.abandoned, hasRead) && !hasRead(f.first) })
 }
 
 // dependsOn reports whether the frontend cannot do without an indexer that still has a removed record. It can if the indexers that it
@@ -152,36 +168,6 @@ func (f *machine) dependsOn(stale *machine, removed *record) bool {
 	}
 	return slices.ContainsFunc(others, func(r *record) bool {
 		return !slices.ContainsFunc(current, func(m *machine) bool { return m.has(r) })
-	})
-}
-
-// noteSkip is called before an operator tells an indexer to skip an advertisement. If the indexer cannot read that advertisement, the
-// skip gives up the older ones too.
-func (m *machine) noteSkip(skipped *ad) {
-	p := skipped.record.publisher
-	ads := []*ad{skipped}
-	if _, isGap := p.only[skipped.cid]; isGap {
-		ads = p.chain[:slices.Index(p.chain, skipped)+1]
-	}
-	for _, a := range ads {
-		if !m.has(a.record) && !m.canCompare(a.record) {
-			a.skippedAt = append(a.skippedAt, m)
-			if a != skipped && !m.hasFetched(a) && len(m.w.holders(a.record)) == 0 {
-				a.unreadAt = append(a.unreadAt, m)
-			}
-		}
-	}
-}
-
-// givenUpReplicas returns the number of indexers that lack a record because an operator has skipped a gap that hid it.
-func (r *record) givenUpReplicas() int {
-	return len(slices.DeleteFunc(slices.Clone(r.added.unreadAt), func(m *machine) bool { return !m.responds() || m.has(r) }))
-}
-
-// canCompare reports whether an indexer has had the time to compare its advertisements with a working one that has the record.
-func (m *machine) canCompare(r *record) bool {
-	return slices.ContainsFunc(m.w.holders(r), func(other *machine) bool {
-		return other.isWritable() && m.hasReachedFor(other, noticeWithin) && other.hasReachedFor(m, noticeWithin)
 	})
 }
 

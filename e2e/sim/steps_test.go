@@ -88,7 +88,7 @@ func (w *world) dispatch(verb, subject string, args []string) bool {
 	case verb == "serving":
 		w.checkServing()
 	case verb == "grow":
-		w.grow(subject == "clean")
+		w.grow()
 	case verb == "audit":
 		w.audit()
 	case verb == "add":
@@ -273,36 +273,24 @@ func (p *publisher) restrict(block cid.Cid, except *machine) {
 	}
 }
 
-// fork describes how a publisher has continued from an older advertisement.
-type fork struct {
-	length    int // of the chain before the fork
-	abandoned []*ad
-	first     *ad // of the new branch
-	// wasBroken is true if this abandoned branch, or an earlier one, had a missing block.
-	wasBroken bool
-	settled   bool // the pool has settled since
-}
-
 // fork forgets the newest advertisements, as after a restore from a backup, and publishes another one.
 func (p *publisher) fork(forgotten int) {
-	f := fork{length: len(p.chain)}
 	p.w.locked(func() {
 		kept := max(len(p.chain)-forgotten, 0)
-		f.abandoned = p.chain[kept:]
-		isMissing := func(a *ad) bool { return p.host != nil && a.reported.IsZero() && !p.serves(a) }
-		f.wasBroken = slices.ContainsFunc(f.abandoned, isMissing) || len(p.forks) > 0 && p.forks[len(p.forks)-1].wasBroken
-		for _, a := range f.abandoned {
+		for _, a := range p.chain[kept:] {
 			p.blocks.Delete(a.cid)
 			for _, r := range p.w.records {
-				if a == r.update || a == r.removal {
+				switch a {
+				case r.update: // the record may have either metadata
+					r.update = nil
+				case r.removal: // it holds until a resync, if the reader has seen it
 					r.unspecified, r.deleted, r.resynced = true, false, false
 				}
 			}
 		}
 		p.chain = slices.Clip(p.chain[:kept])
 	})
-	f.first = p.add(3).added
-	p.w.locked(func() { p.forks = append(p.forks, f) })
+	p.add(3)
 	p.announce()
 }
 
@@ -315,14 +303,7 @@ func (w *world) skipUnavailable(p *publisher) {
 				only, restricted = p.only[a.record.entries]
 			}
 			if restricted && only != m.addr {
-				w.locked(func() { m.noteSkip(a) })
-				const reason = "the publisher has lost it"
-				err := m.admin().Skip(w.ctx, p.id, a.cid, reason)
-				if errors.Is(err, admin.ErrBusy) && strings.Contains(err.Error(), "has skipped the content") {
-					// A holder is ahead, and has no content to merge. The operator confirms the skip, as the refusal suggests.
-					err = m.admin().SkipAcceptingLoss(w.ctx, p.id, a.cid, reason)
-				}
-				w.logResult(m, err)
+				w.logResult(m, m.admin().Skip(w.ctx, p.id, a.cid, "the publisher has lost it"))
 			}
 		}
 	}

@@ -15,6 +15,14 @@ var (
 		DeactivateAfter: indexer.DefaultDeactivateAfter,
 		RemoveAfter:     indexer.DefaultRemoveAfter,
 	}
+	// With dayTimers, a publisher is hidden once all other timers that its silence starts have ended. The default of a week would cost
+	// seven times as much CPU time.
+	dayTimers = indexer.PollConfig{
+		Interval:        time.Hour,
+		Retry:           30 * time.Minute,
+		DeactivateAfter: 25 * time.Hour,
+		RemoveAfter:     50 * time.Hour,
+	}
 	// With shortTimers, a publisher is hidden only after the pool's grace period and the longest backoff of a sync have passed.
 	shortTimers = indexer.PollConfig{
 		Interval:        90 * time.Second,

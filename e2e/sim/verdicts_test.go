@@ -22,8 +22,10 @@ const (
 	// verdictInterval is shorter than a polling round, so that the verdicts of every round are checked. The odd nanoseconds keep the
 	// check from running at the same time as a poll.
 	verdictInterval = time.Second + 53
-	// rereadAfter is how long the check assumes that a store still has a record, unless a step or a release intervenes.
+	// rereadAfter is how long the check assumes that a store still has a record, unless a step or a deletion intervenes.
 	rereadAfter = 30 * time.Second
+	// deletedWithin lets a store finish a deletion in the background, which takes no virtual time.
+	deletedWithin = time.Millisecond + 53
 )
 
 // verdictChecker is the state of the check. It is guarded by world.mu.
@@ -66,21 +68,34 @@ func (o verdictObserver) FrontendStarted(ctx context.Context, frontend verdicts.
 	})
 }
 
-// Releasing checks that other members have all unremoved records that the indexer is about to delete, whether reported or not.
-func (o verdictObserver) Releasing(publisher peer.ID) {
+// IndexerStarted lets watchPromises read the indexer's logs.
+func (o verdictObserver) IndexerStarted(itemsOf verdicts.ItemsOf) {
+	o.machine.w.locked(func() { o.process.itemsOf = itemsOf })
+}
+
+// Deleting checks that other members have all unremoved records that the indexer deletes, whether reported or not.
+func (o verdictObserver) Deleting(publisher peer.ID) {
 	m, w := o.machine, o.machine.w
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	if !o.isActive() {
-		return
-	}
-	for _, r := range w.records {
-		keepsIt := func(other *machine) bool { return other != m && other.mayStore(r) }
-		if r.publisher.id == publisher && r.visible() && r.discardedAt != m && m.has(r) && !slices.ContainsFunc(w.members(), keepsIt) {
-			w.report(violation{property: verdictIsTrue, record: r, machine: m, text: "is being deleted, but no other indexer has it"})
+	var had []*record
+	w.locked(func() {
+		for _, r := range w.records {
+			if o.isActive() && !m.damaged && r.publisher.id == publisher && r.visible() && m.has(r) {
+				had = append(had, r)
+			}
 		}
-	}
-	clear(w.verdicts.stored)
+	})
+	w.tasks.Go(func() {
+		time.Sleep(deletedWithin)
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		for _, r := range had {
+			keepsIt := func(member *machine) bool { return member.mayStore(r) }
+			if o.isActive() && r.visible() && !r.excused && !slices.ContainsFunc(w.members(), keepsIt) {
+				w.report(violation{property: verdictIsTrue, record: r, machine: m, text: "was deleted, but no other indexer has it"})
+			}
+		}
+		clear(w.verdicts.stored)
+	})
 }
 
 // mayStore reports whether an indexer has a record, or had it when it stopped. A damaged store is assumed to have it, because the pool

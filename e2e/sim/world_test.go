@@ -137,8 +137,6 @@ func (w *world) run(t *testing.T, body func(w *world)) {
 // properties throughout, and any violation fails the test.
 func run(t *testing.T, pool string, body func(w *world)) {
 	t.Helper()
-	scenario, _, _ := strings.Cut(t.Name(), "/")
-	skipMechanism(t, scenario)
 	t.Parallel()
 	s, err := parseShape(strings.Fields(pool))
 	if err != nil {

@@ -1,13 +1,11 @@
 package schema
 
 import (
-	"bytes"
-	"encoding/base64"
 	"fmt"
 
 	"github.com/ipfs/go-cid"
-	"github.com/ipld/go-ipld-prime/codec/dagjson"
-	"github.com/ipld/go-ipld-prime/node/basicnode"
+	"github.com/ipld/go-ipld-prime/datamodel"
+	"github.com/ipld/go-ipld-prime/fluent/qp"
 	"github.com/libp2p/go-libp2p/core/crypto"
 	"github.com/libp2p/go-libp2p/core/peer"
 )
@@ -80,18 +78,18 @@ func (h *SignedHead) Encode() ([]byte, error) {
 	if !h.Head.Defined() {
 		return nil, fmt.Errorf("encode head: %w: undefined CID", ErrMalformed)
 	}
-	// An indexer encodes every new head for other replicas. Building an IPLD node would be several times slower.
-	var b bytes.Buffer
-	fmt.Fprintf(&b, `{"head":{"/":"%s"},"pubkey":{"/":{"bytes":"%s"}},"sig":{"/":{"bytes":"%s"}}`,
-		h.Head, base64.RawStdEncoding.EncodeToString(h.Pubkey), base64.RawStdEncoding.EncodeToString(h.Sig))
-	if h.Topic != "" {
-		b.WriteString(`,"topic":`)
-		if err := dagjson.Encode(basicnode.NewString(h.Topic), &b); err != nil {
-			return nil, fmt.Errorf("encode head: %w", err)
+	b, err := encodeMap(DagJSON, func(ma datamodel.MapAssembler) {
+		qp.MapEntry(ma, "head", link(h.Head))
+		qp.MapEntry(ma, "pubkey", qp.Bytes(h.Pubkey))
+		qp.MapEntry(ma, "sig", qp.Bytes(h.Sig))
+		if h.Topic != "" {
+			qp.MapEntry(ma, "topic", qp.String(h.Topic))
 		}
+	})
+	if err != nil {
+		return nil, fmt.Errorf("encode head: %w", err)
 	}
-	b.WriteByte('}')
-	return b.Bytes(), nil
+	return b, nil
 }
 
 // Verify checks the signature and returns the signer. The caller must check that the signer is the expected publisher.

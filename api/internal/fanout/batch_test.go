@@ -83,7 +83,7 @@ func TestBatchMissIsInconclusiveWithoutARequiredBackend(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				f := New(Config{Backends: []Backend{{"a", keyed{answers: c.a}, nil}, {"b", keyed{answers: c.b}, nil}}})
 				if c.held {
-					f.SetHoldings([]Holdings{holds("a", time.Now(), "p[..]@5"), holds("b", time.Now(), "p[..]@5")})
+					f.SetHoldings([]Holdings{holds("a", time.Now(), "p:x5"), holds("b", time.Now(), "p:x5")})
 				}
 				start := time.Now()
 				keys := []multihash.Multihash{multihash.Multihash("k"), multihash.Multihash("l"), multihash.Multihash("k"), multihash.Multihash("m")}

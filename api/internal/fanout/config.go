@@ -44,7 +44,7 @@ type Config struct {
 	// responded, and for a backend of a replicated pool that the others cannot replace.
 	Timeout time.Duration
 	// CacheFor is how long a complete answer with results is cached. Zero disables the cache. The cache is cleared when
-	// a backend reports a change in the chain ranges that it stores (see SetHoldings).
+	// a backend reports a change of its roles (see SetHoldings).
 	CacheFor time.Duration
 	// Filters identifies the backends that do not have a key. If it is nil, every lookup queries all backends.
 	Filters Filters

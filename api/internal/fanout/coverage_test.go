@@ -27,10 +27,10 @@ func TestCoverageOfHeldBackendLastsUntilHoldEnds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		backends, _ := dials("a", "b")
 		f := New(Config{Backends: backends})
-		a := holds("a", time.Now(), "p[..]@5")
+		a := holds("a", time.Now(), "p:x5")
 		a.HeldFor = 40 * time.Second
 		for range 4 {
-			f.SetHoldings([]Holdings{a, holds("b", time.Now(), "p[..]@6")})
+			f.SetHoldings([]Holdings{a, holds("b", time.Now(), "p:x6")})
 			if !f.coverage.Load().CompleteWithout([]string{"a"}, time.Now()) {
 				t.Errorf("it is needed %v after it said that it is held", time.Since(a.AsOf))
 			}
@@ -42,12 +42,12 @@ func TestCoverageOfHeldBackendLastsUntilHoldEnds(t *testing.T) {
 		if f.coverage.Load().CompleteWithout([]string{"a"}, time.Now()) {
 			t.Error("it is not needed although it may take content again")
 		}
-		f.SetHoldings([]Holdings{a, holds("b", time.Now(), "p[..]@6")})
+		f.SetHoldings([]Holdings{a, holds("b", time.Now(), "p:x6")})
 		if f.coverage.Load().CompleteWithout([]string{"a"}, time.Now()) {
 			t.Error("what it said long ago stands")
 		}
 		a.AsOf, a.Coverage.Frozen = time.Now(), false
-		f.SetHoldings([]Holdings{a, holds("b", time.Now(), "p[..]@6")})
+		f.SetHoldings([]Holdings{a, holds("b", time.Now(), "p:x6")})
 		if f.coverage.Load().CompleteWithout([]string{"a"}, time.Now()) {
 			t.Error("one that is not frozen is not needed")
 		}
@@ -60,7 +60,7 @@ func TestCoverageIgnoresUnqueriedBackends(t *testing.T) {
 	now := time.Now()
 	without := func(f *Finder, silent string) bool { return f.coverage.Load().CompleteWithout([]string{silent}, now) }
 	backends, _ := dials("a", "b")
-	all := []Holdings{holds("a", now, "p[..]@5"), holds("b", now, "p[..]@5"), holds("c", now, "p[..]@5")}
+	all := []Holdings{holds("a", now, "p:x5"), holds("b", now, "p:x5"), holds("c", now, "p:x5")}
 	f := New(Config{Backends: backends[:1]})
 	f.SetHoldings(all)
 	if without(f, "a") {
@@ -76,7 +76,7 @@ func TestCoverageIgnoresUnqueriedBackends(t *testing.T) {
 		t.Error("b, which has left, makes up for a")
 	}
 	f.SetBackends(backends)
-	f.SetHoldings([]Holdings{all[0], holds("b", now.Add(-ConfirmedFor-time.Second), "p[..]@5")})
+	f.SetHoldings([]Holdings{all[0], holds("b", now.Add(-ConfirmedFor-time.Second), "p:x5")})
 	if without(f, "a") {
 		t.Error("b, of which nobody has heard, makes up for a")
 	}
@@ -88,7 +88,7 @@ func TestCoverageByReplicasKeepsResponseComplete(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		backends, ds := dials("a", "b", "c")
 		f := New(Config{Backends: backends})
-		f.SetHoldings([]Holdings{holds("a", time.Now(), "p[..]@5"), holds("b", time.Now(), "p[..]@5"), holds("c", time.Now(), "q[..]@5")})
+		f.SetHoldings([]Holdings{holds("a", time.Now(), "p:x5"), holds("b", time.Now(), "p:x5"), holds("c", time.Now(), "q:x5")})
 		ds[0].set("hang")
 		for n := range 20 {
 			if took, missing := oneFind(t, f); len(missing) > 0 || n > tripAfter && took != time.Millisecond {
@@ -114,7 +114,7 @@ func TestCoverageFollowsIndexerToNewAddress(t *testing.T) {
 	now := time.Now()
 	backends, _ := dials("old", "b", "new")
 	f := New(Config{Backends: backends[:2]})
-	old, b, moved := holds("old", now.Add(-holdings.PollEvery), "p[..]@5"), holds("b", now, "q[..]@5"), holds("new", now, "p[..]@5")
+	old, b, moved := holds("old", now.Add(-holdings.PollEvery), "p:x5"), holds("b", now, "q:x5"), holds("new", now, "p:x5")
 	moved.Coverage.ID, moved.Coverage.Frozen = old.Coverage.ID, false
 	dispensable := func(silent ...string) bool { return f.coverage.Load().CompleteWithout(silent, now) }
 	if f.SetHoldings([]Holdings{old, b}); dispensable("old") {
@@ -127,7 +127,7 @@ func TestCoverageFollowsIndexerToNewAddress(t *testing.T) {
 	if silent, _ := f.Silent(); strings.Join(silent, " ") != "b new" {
 		t.Errorf("silent: %s", silent)
 	}
-	moved = holds("new", old.AsOf.Add(time.Second), "q[..]@5")
+	moved = holds("new", old.AsOf.Add(time.Second), "q:x5")
 	moved.Coverage.ID = old.Coverage.ID
 	if f.SetHoldings([]Holdings{old, b, moved}); dispensable("old") {
 		t.Error("one of two that both answer is not missed")
@@ -139,7 +139,7 @@ func TestCoverageSurvivesAddingBackend(t *testing.T) {
 	now := time.Now()
 	backends, _ := dials("a", "b", "c")
 	f := New(Config{Backends: backends[:2]})
-	f.SetHoldings([]Holdings{holds("a", now, "p[..]@5"), holds("b", now, "p[..]@5")})
+	f.SetHoldings([]Holdings{holds("a", now, "p:x5"), holds("b", now, "p:x5")})
 	f.SetBackends(backends)
 	if c := f.coverage.Load(); !c.CompleteWithout([]string{"a"}, now) || c.CompleteWithout([]string{"a", "c"}, now) {
 		t.Error("with another backend, what the others said does not count")
@@ -158,15 +158,15 @@ func TestCoverageAttributesNewAddressToRestartingIndexer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		backends := []Backend{{"a", &actor{}, nil}, {"b", &actor{}, nil}, {"mute", &actor{}, inDNS{}}}
 		f := New(Config{Backends: backends})
-		a := holds("a", time.Now(), "p[..]@5")
-		f.SetHoldings([]Holdings{a, holds("b", time.Now(), "p[..]@5")})
+		a := holds("a", time.Now(), "p:x5")
+		f.SetHoldings([]Holdings{a, holds("b", time.Now(), "p:x5")})
 		f.SetBackends(append(backends, Backend{"new", &actor{}, inDNS{}}, Backend{"added", &actor{}, nil}))
 		without := func(names ...string) bool { return f.coverage.Load().CompleteWithout(names, time.Now()) }
 		if without("new") {
 			t.Error("done without although no indexer restarts")
 		}
 		a.HeldFor = 8 * time.Second
-		f.SetHoldings([]Holdings{a, holds("b", time.Now(), "p[..]@5")})
+		f.SetHoldings([]Holdings{a, holds("b", time.Now(), "p:x5")})
 		if !without("a", "new") || without("mute") || without("added") || without("a", "b", "new") {
 			t.Error("wrong while an indexer restarts")
 		}

@@ -386,7 +386,7 @@ func TestTimeoutToleratesPauseWhileReplicaIsDown(t *testing.T) {
 			oneFind(t, f)
 		}
 		now := time.Now()
-		f.SetHoldings([]Holdings{replica("a", now, "p[..]@5"), replica("b", now, "p[..]@5"), replica("c", now, "")})
+		f.SetHoldings([]Holdings{replica("a", now, "p:x5"), replica("b", now, "p:x5"), replica("c", now, "")})
 
 		ds[1].set("wait 500ms")
 		if took, missing := oneFind(t, f); took != minTimeout || len(missing) > 0 {
@@ -407,7 +407,7 @@ func TestTimeoutToleratesPauseWhileReplicaIsDown(t *testing.T) {
 // TestTimeoutIsLongerForAnIrreplaceableBackend pauses a backend whose content the other backends are not known to have. In a replicated
 // pool, a short pause of such a backend must not turn a miss into a 503.
 func TestTimeoutIsLongerForAnIrreplaceableBackend(t *testing.T) {
-	for name, reportOfC := range map[string]string{"it has the only replica": "q[..]@1", "it has not reported yet": ""} {
+	for name, reportOfC := range map[string]string{"it has the only replica": "q:x1", "it has not reported yet": ""} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				backends, ds := dials("a", "b", "c")
@@ -416,7 +416,7 @@ func TestTimeoutIsLongerForAnIrreplaceableBackend(t *testing.T) {
 					oneFind(t, f)
 				}
 				now := time.Now()
-				reports := []Holdings{replica("a", now, "p[..]@5"), replica("b", now, "p[..]@5")}
+				reports := []Holdings{replica("a", now, "p:x5"), replica("b", now, "p:x5")}
 				if reportOfC != "" {
 					reports = append(reports, replica("c", now, reportOfC))
 				}
@@ -467,7 +467,7 @@ func TestBreakerAdmitsABackendThatHasReturned(t *testing.T) {
 				oneFind(t, p.Finder)
 			}
 			p.backends[1].set("wait 1ms")
-			p.reports = append(p.reports, replica("b", time.Now(), "p[..]@5 q[..]@1"))
+			p.reports = append(p.reports, replica("b", time.Now(), "p:x5 q:x1"))
 			p.pollAfter(after)
 			var lookups sync.WaitGroup
 			for range 2 {

@@ -41,7 +41,7 @@ func tells(words string) *teller {
 // newer of two reports about a backend is used.
 func TestPollTracksHoldings(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		a, b, foreign := tells("p[..]@5"), tells("p[..]@5"), &teller{err: admin.ErrNotSupported}
+		a, b, foreign := tells("p:x5"), tells("p:x5"), &teller{err: admin.ErrNotSupported}
 		f := New(Config{Backends: []Backend{{"a", &actor{}, a}, {"b", &actor{}, b}, {"foreign", &actor{}, foreign}, {"mute", &actor{}, nil}}})
 		var others atomic.Pointer[Holdings]
 		ctx, cancel := context.WithCancel(t.Context())
@@ -62,13 +62,13 @@ func TestPollTracksHoldings(t *testing.T) {
 		if up, text := f.Ready(); !up {
 			t.Errorf("not ready: %s", text)
 		}
-		less := "p[x..]@5"
+		less := "p:x2/5"
 		b.holds.Store(&less)
 		time.Sleep(holdings.PollEvery)
 		if without("a") || !without("b") {
 			t.Error("what has changed was not noticed")
 		}
-		all := "p[..]@5"
+		all := "p:x5"
 		b.holds.Store(&all)
 		a.hangs.Store(true)
 		time.Sleep(ConfirmedFor - time.Second)
@@ -79,7 +79,7 @@ func TestPollTracksHoldings(t *testing.T) {
 		if without("a") || without("b") {
 			t.Error("what was said stands for longer than ten seconds, or makes up for another")
 		}
-		said := holds("a", time.Now(), "p[..]@4")
+		said := holds("a", time.Now(), "p:x4")
 		said.Coverage.ID = peer.ID("a")
 		others.Store(&said)
 		time.Sleep(holdings.PollEvery + holdings.PollWithin + time.Millisecond)

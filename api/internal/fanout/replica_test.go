@@ -18,24 +18,22 @@ import (
 	"github.com/signpost-index/signpost/internal/replicas/holdings"
 )
 
-// ingesting is a fake backend in a replicated pool. It reports that it is an owner of the publisher p, at a height that the test sets.
+// ingesting is a fake backend in a replicated pool. It reports that it is an owner of the publisher p, with as many items as the test sets.
 type ingesting struct {
-	name   string
-	height atomic.Uint64
-	down   atomic.Bool
+	name  string
+	items atomic.Uint64
+	down  atomic.Bool
 }
 
 func (b *ingesting) Coverage(context.Context) (admin.Coverage, error) {
 	if b.down.Load() {
 		return admin.Coverage{}, admin.ErrUnavailable
 	}
-	return b.report(b.height.Load()).Coverage, nil
+	return b.report(b.items.Load()).Coverage, nil
 }
 
-func (b *ingesting) report(height uint64) Holdings {
-	h := replica(b.name, time.Now(), "p[..]@0")
-	h.Coverage.Publishers[0].Height = height
-	return h
+func (b *ingesting) report(items uint64) Holdings {
+	return replica(b.name, time.Now(), fmt.Sprint("p:x", items))
 }
 
 // followTwo returns a Finder that polls the holdings of two replicas, a and b. If the test stores a report in relayed, the Finder also
@@ -64,15 +62,15 @@ func TestReplicaHasOneRoundToCatchUp(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f, a, b, _ := followTwo(t)
 		for round := range uint64(5) {
-			a.height.Store(round + 1)
-			b.height.Store(round)
+			a.items.Store(round + 1)
+			b.items.Store(round)
 			time.Sleep(holdings.PollEvery)
 			wantDispensable(t, f, true, "b is slightly behind")
 		}
 		a.down.Store(true)
 		time.Sleep(holdings.PollEvery)
 		wantDispensable(t, f, false, "b has not reached a's last report")
-		b.height.Store(a.height.Load())
+		b.items.Store(a.items.Load())
 		time.Sleep(holdings.PollEvery)
 		wantDispensable(t, f, true, "b has caught up")
 		time.Sleep(time.Hour)
@@ -83,19 +81,19 @@ func TestReplicaHasOneRoundToCatchUp(t *testing.T) {
 func TestReplicaProgressIsRelayedByAssigner(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f, a, b, relayed := followTwo(t)
-		relay := func(height uint64) {
-			h := a.report(height)
+		relay := func(items uint64) {
+			h := a.report(items)
 			h.Rough = true
 			relayed.Store(&h)
 			time.Sleep(2 * holdings.PollEvery)
 		}
-		a.height.Store(5)
-		b.height.Store(4)
+		a.items.Store(5)
+		b.items.Store(4)
 		time.Sleep(2 * holdings.PollEvery)
 		a.down.Store(true)
 		relay(4)
 		wantDispensable(t, f, false, "the assigner's progress is older than the frontend's")
-		b.height.Store(5)
+		b.items.Store(5)
 		relay(5)
 		wantDispensable(t, f, true, "b has caught up")
 		relay(9)
@@ -114,12 +112,12 @@ func TestReplicasGetTimeToCatchUpWithUnevenReports(t *testing.T) {
 			h := a.report(round + 1)
 			h.Rough, h.AsOf = true, h.AsOf.Add(-time.Duration(round%2)*2*time.Second)
 			relayed.Store(&h)
-			b.height.Store(round)
+			b.items.Store(round)
 			time.Sleep(holdings.PollEvery)
 			wantDispensable(t, f, true, fmt.Sprint("round ", round))
 		}
-		a.height.Store(7)
-		b.height.Store(6)
+		a.items.Store(7)
+		b.items.Store(6)
 		a.down.Store(false)
 		time.Sleep(holdings.PollEvery)
 		wantDispensable(t, f, true, "the first own report after the partition")
@@ -226,12 +224,12 @@ func TestReplicaThatFailsAgainIsDispensable(t *testing.T) {
 }
 
 func TestReportAppliesToALostIndexerThatIsKnownOnlyByItsURL(t *testing.T) {
-	gone := replica("a lost indexer", time.Now(), "p[..]@5")
+	gone := replica("a lost indexer", time.Now(), "p:x5")
 	gone.Backend = lost.Of(gone.Coverage.ID).Name()
 	members := Members{Backends: []Backend{{Name: "b", Finder: &actor{}}}, Lost: []string{strings.ToLower(gone.Coverage.ID.String())}}
 	f := New(Config{})
 	f.SetMembers(members)
-	for other, want := range map[string]bool{"p[..]@5": true, "p[..]@4": false} {
+	for other, want := range map[string]bool{"p:x5": true, "p:x4": false} {
 		f.SetHoldings([]Holdings{gone, replica("b", time.Now(), other)})
 		if got := f.coverage.Load().CompleteWithout(members.Absent(), time.Now()); got != want {
 			t.Errorf("with the replica %s: complete = %v, want %v", other, got, want)

@@ -11,6 +11,7 @@ import (
 	"github.com/multiformats/go-multihash"
 
 	"github.com/signpost-index/signpost/api/internal/direct"
+	"github.com/signpost-index/signpost/api/internal/fanout/internal/tracker/trackertest"
 	"github.com/signpost-index/signpost/internal/replicas/holdings"
 )
 
@@ -29,7 +30,7 @@ func newZonedPool(zone string, replicas int, descriptions ...string) *zonedPool 
 	for i, description := range descriptions {
 		name := string(rune('a' + i))
 		words := strings.Fields(description)
-		h := replica(name, time.Now(), strings.Join(append(words[1:], ""), "[..]@5 "))
+		h := replica(name, time.Now(), strings.Join(append(words[1:], ""), ":x5 "))
 		h.Coverage.Zone, h.Coverage.Replicas, h.Coverage.Rules = strings.Trim(words[0], "-"), replicas, "rules"
 		names, p.reports = append(names, name), append(p.reports, h)
 	}
@@ -119,7 +120,7 @@ func TestLookupsQueryOnlySufficientReplicas(t *testing.T) {
 		{name: "one replica hides a publisher", replicas: 2, pool: twoZones, want: "abcd",
 			change: func(a *Holdings) { a.Coverage.Publishers[0].Hidden = true }},
 		{name: "a replica that lags", zone: "x", replicas: 2, pool: twoZones, want: "abc",
-			change: func(a *Holdings) { a.Coverage.Publishers[0].Height, a.Coverage.Publishers[0].Ahead = 4, 1 }},
+			change: func(a *Holdings) { a.Coverage.Publishers[0] = trackertest.Publisher("p:x4/5") }},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

@@ -12,7 +12,8 @@ import (
 // have stored that content too. It is dropped: a current replica returns the same record, unless that has been removed.
 //
 // Results name only their provider, so this works only for a provider that is its own publisher. For the same reason, a record that no
-// other backend returns may be from another publisher. The stale backend then counts as unresponsive, so that "not found" stays true.
+// other backend returns may be from another publisher. It may also be newer than the stale backend's report. That backend then counts as
+// unresponsive, so that "not found" stays true.
 
 // suspect is a result of a stale replica that has a replacement.
 type suspect struct {
@@ -26,7 +27,7 @@ func replacementFor(c *tracker.Coverage, backend string, result *find.ProviderRe
 	if result.Provider == nil {
 		return nil
 	}
-	return c.ReplacementFor(backend, result.Provider.ID, result.Position.Height)
+	return c.ReplacementFor(backend, result.Provider.ID)
 }
 
 // resolveSuspects decides about the suspect results of one key, given the other results and the backends whose requests have failed.
@@ -53,7 +54,7 @@ func resolveSuspects(
 	}
 	for _, s := range suspects {
 		switch {
-		case len(failed) > 0 && !s.replacement.CoversWithout(failed, s.result.Position.Height):
+		case len(failed) > 0 && !s.replacement.CoversWithout(failed):
 			needed = append(needed, s.result)
 		case truncated && len(trusted) > 0:
 		case !q.Wants(s.result.Item()):

@@ -87,8 +87,8 @@ func (f *Finder) Joining(backend string) bool {
 }
 
 // Awaits reports whether the pool must wait for a backend before it reports an advertisement as indexed. That is the case if
-// lookups query the backend for the publisher's content, and its last report suggests that the advertisement may remove some of
-// that content. A height of 0 means unknown. Signpost's own components use Awaits.
-func (f *Finder) Awaits(backend string, publisher peer.ID, height uint64, change segment.Name) bool {
-	return f.coverage.Load().Awaits(backend, publisher, height, change)
+// lookups query the backend for the publisher's content, and its last report does not show that it has applied the advertisement's
+// change. Signpost's own components use Awaits.
+func (f *Finder) Awaits(backend string, publisher peer.ID, change segment.Name) bool {
+	return f.coverage.Load().Awaits(backend, publisher, change)
 }

@@ -39,7 +39,7 @@ type Pool struct {
 	// WantedReplicas is set if Replicas is limited to the number of machines, and rises to this value when machines are added.
 	WantedReplicas int
 	// Unplaced lists the stored content that lacks a replica, and fits on no member.
-	Unplaced []Range
+	Unplaced []Part
 	// TakenZones lists sets of zones. For each set, some replica needs room for new content outside those zones.
 	TakenZones [][]string
 }
@@ -57,8 +57,8 @@ type Indexer struct {
 
 func (ix Indexer) hasRoom() bool { return ix.Ingests && ix.Room >= ix.Size/headroomDivisor }
 
-// Range is content that must be stored on a single indexer.
-type Range struct {
+// Part is content that must be stored on a single indexer.
+type Part struct {
 	Bytes   int64    // by how much one replica reduces Indexer.Room
 	Missing int      // number of replicas that fit on no member
 	Zones   []string // the zone of each existing replica
@@ -72,7 +72,7 @@ func Needed(p Pool) *health.Machines {
 	}
 	// The new machines raise the number of replicas, so they must also store more replicas of the existing content. The pool has as
 	// many replicas as machines now, which means that each machine has all of that content.
-	existing := Range{Missing: p.WantedReplicas - p.Replicas}
+	existing := Part{Missing: p.WantedReplicas - p.Replicas}
 	for _, ix := range p.Indexers {
 		existing.Bytes = max(existing.Bytes, ix.Used)
 		existing.Zones = append(existing.Zones, ix.Zone)
@@ -92,10 +92,10 @@ type expansion struct {
 	added   []*Indexer
 }
 
-// expand adds machines for the unplaced ranges, the largest first, and then until new content has room.
+// expand adds machines for the unplaced parts, the largest first, and then until new content has room.
 func expand(p Pool) *health.Machines {
 	e := newExpansion(p)
-	largestFirst := func(a, b Range) int {
+	largestFirst := func(a, b Part) int {
 		return cmp.Or(cmp.Compare(b.Bytes, a.Bytes), cmp.Compare(b.Missing, a.Missing), slices.Compare(a.Zones, b.Zones))
 	}
 	for _, r := range slices.SortedFunc(slices.Values(p.Unplaced), largestFirst) {
@@ -137,7 +137,7 @@ func newExpansion(p Pool) *expansion {
 	return e
 }
 
-// emptyMachine returns a machine like the median member, without content. It is enlarged if an unplaced range would not fit.
+// emptyMachine returns a machine like the median member, without content. It is enlarged if an unplaced part would not fit.
 func emptyMachine(p Pool) Indexer {
 	var known []Indexer
 	for _, ix := range p.Indexers {
@@ -169,7 +169,7 @@ func emptyMachine(p Pool) Indexer {
 }
 
 // place puts each missing replica of r on the first added machine that can store it, or on another new one.
-func (e *expansion) place(r Range) {
+func (e *expansion) place(r Part) {
 	zones := slices.Clone(r.Zones)
 	var chosen []*Indexer
 	for range r.Missing {

@@ -52,22 +52,22 @@ func TestNeeded(t *testing.T) {
 		"single full machine":      {Pool{Replicas: 1, WantedReplicas: 2, Indexers: []Indexer{full}}, machines(3)},
 
 		"content of one machine": {
-			Pool{Replicas: 2, Indexers: []Indexer{full, empty, empty}, Unplaced: []Range{{Bytes: 500, Missing: 1}, {Bytes: 450, Missing: 1}}},
+			Pool{Replicas: 2, Indexers: []Indexer{full, empty, empty}, Unplaced: []Part{{Bytes: 500, Missing: 1}, {Bytes: 450, Missing: 1}}},
 			machines(1),
 		},
 		"a copy leaves room for new content": {
-			Pool{Replicas: 2, Indexers: []Indexer{full, empty}, Unplaced: []Range{{Bytes: 500, Missing: 1}}}, machines(1),
+			Pool{Replicas: 2, Indexers: []Indexer{full, empty}, Unplaced: []Part{{Bytes: 500, Missing: 1}}}, machines(1),
 		},
-		"a copy leaves no room": {Pool{Replicas: 2, Indexers: []Indexer{full, empty}, Unplaced: []Range{{Bytes: 900, Missing: 1}}}, machines(2)},
+		"a copy leaves no room": {Pool{Replicas: 2, Indexers: []Indexer{full, empty}, Unplaced: []Part{{Bytes: 900, Missing: 1}}}, machines(2)},
 		"replicas on different machines": {
-			Pool{Replicas: 3, Indexers: []Indexer{empty, empty, empty}, Unplaced: []Range{{Bytes: 10, Missing: 2}}}, machines(2),
+			Pool{Replicas: 3, Indexers: []Indexer{empty, empty, empty}, Unplaced: []Part{{Bytes: 10, Missing: 2}}}, machines(2),
 		},
 		"copy in another zone": {
-			Pool{Replicas: 2, Indexers: []Indexer{machine("a", 0), machine("b", 0)}, Unplaced: []Range{{900, 1, []string{"a"}}}},
+			Pool{Replicas: 2, Indexers: []Indexer{machine("a", 0), machine("b", 0)}, Unplaced: []Part{{900, 1, []string{"a"}}}},
 			machines(1, "b"),
 		},
 		"range larger than a machine": {
-			Pool{Replicas: 1, Indexers: []Indexer{empty}, Unplaced: []Range{{Bytes: 1900, Missing: 1}}},
+			Pool{Replicas: 1, Indexers: []Indexer{empty}, Unplaced: []Part{{Bytes: 1900, Missing: 1}}},
 			&health.Machines{Machines: 1, BytesEach: 2000},
 		},
 	} {

@@ -57,7 +57,7 @@ func (ctl *Controller) capacityOf(members []pool.Seen, afterGrowth bool) capacit
 	p.TakenZones = outcome.TakenZones
 	unfilled := outcome.Unfilled
 	unfilled.Bytes = int64(float64(unfilled.Bytes) * usagePerByte(members))
-	p.Unplaced = unplacedRanges(unfilled, p.Indexers)
+	p.Unplaced = unplacedParts(unfilled, p.Indexers)
 	return p
 }
 
@@ -88,10 +88,10 @@ func usagePerByte(members []pool.Seen) float64 {
 	return max(float64(used)/float64(max(stored, 1)), 1)
 }
 
-// unplacedRanges divides the content that fits on no indexer into ranges that are small enough for any machine. A copy can start and end
-// at any advertisement, so the content needs no machine that is larger than the members.
-func unplacedRanges(unfilled plan.Unfilled, members []capacity.Indexer) (ranges []capacity.Range) {
-	const rangesPerMachine = 4
+// unplacedParts divides the content that fits on no indexer into parts that are small enough for any machine. Segments are small,
+// so the content needs no machine that is larger than the members.
+func unplacedParts(unfilled plan.Unfilled, members []capacity.Indexer) (parts []capacity.Part) {
+	const partsPerMachine = 4
 	if unfilled.Publishers == 0 {
 		return nil
 	}
@@ -101,11 +101,11 @@ func unplacedRanges(unfilled plan.Unfilled, members []capacity.Indexer) (ranges 
 			size = ix.Size
 		}
 	}
-	step := cmp.Or(size/rangesPerMachine, bytes)
-	for ; bytes > 0 && len(ranges) < rangesPerMachine*len(members); bytes -= step {
-		ranges = append(ranges, capacity.Range{Bytes: min(bytes, step), Missing: 1, Zones: unfilled.OtherZones})
+	step := cmp.Or(size/partsPerMachine, bytes)
+	for ; bytes > 0 && len(parts) < partsPerMachine*len(members); bytes -= step {
+		parts = append(parts, capacity.Part{Bytes: min(bytes, step), Missing: 1, Zones: unfilled.OtherZones})
 	}
-	return ranges
+	return parts
 }
 
 // missingRoom returns how many bytes of an indexer's content the other members have no room for. The drains that are in progress use that

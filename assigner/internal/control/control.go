@@ -14,7 +14,7 @@
 // # Design
 //
 // Most commands only change the operator settings (intents), which describe the desired state of the pool; the planner
-// then works toward that state. Freeze, unfreeze and discard are direct calls to an indexer. Every command runs inside
+// then works toward that state. Freeze and unfreeze are direct calls to an indexer. Every command runs inside
 // Controller.action, which first merges the commands that the other assigner has received, and afterwards replicates the
 // change and records an event.
 //
@@ -52,7 +52,6 @@ import (
 
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/admin"
-	"github.com/signpost-index/signpost/assigner/internal/conflict"
 	"github.com/signpost-index/signpost/assigner/internal/events"
 	"github.com/signpost-index/signpost/assigner/internal/intents"
 	"github.com/signpost-index/signpost/assigner/internal/pool"
@@ -117,9 +116,6 @@ type Controller struct {
 	mapMerged bool
 
 	rulesDifferSince atomic.Pointer[time.Time] // nil while all members apply the same rules
-
-	// Conflicts finds the replicas that an operator should discard.
-	Conflicts conflict.Watch
 
 	taskFailures wait.Streak // consecutive failures to save a task's progress
 }

@@ -46,7 +46,7 @@ type PlanPage struct {
 	Unread int `json:",omitzero"`
 	// Waiting has one sentence for each drain that Steps do not finish. It names a publisher and the cause.
 	Waiting []string `json:",omitempty"`
-	// Transfers sums up the copies and drops that the indexers have yet to finish. It is set only in a pool that has segments.
+	// Transfers sums up the copies and drops that the indexers have yet to finish.
 	Transfers []admin.Transfer `json:",omitempty"`
 }
 
@@ -55,7 +55,7 @@ func (ctl *Controller) getPlan(*http.Request) (any, error) {
 	v := ctl.Pool.Planner.Peek(now)
 	d := plan.Decide(v)
 	p := PlanPage{Time: now, Steps: []PlannedStep{}, Underway: []PlannedStep{}, Unplaced: d.Unplaced, Unread: v.Unread}
-	p.Transfers = d.Workload.Transfers
+	p.Transfers = pool.WorkloadOf(d).Transfers
 	for _, s := range d.Steps {
 		p.Steps = append(p.Steps, planned(s))
 	}
@@ -65,7 +65,8 @@ func (ctl *Controller) getPlan(*http.Request) (any, error) {
 	members := ctl.Pool.Registry.Members(now)
 	for _, m := range members {
 		if w, waits := d.Waits[m.ID()]; waits {
-			p.Waiting = append(p.Waiting, fmt.Sprintf("the drain of %s waits for %s", m.Host(), pool.DescribeWait(w, members)))
+			cause := ctl.Pool.Planner.DescribeDrain(m.ID(), w, members)
+			p.Waiting = append(p.Waiting, fmt.Sprintf("the drain of %s waits for %s", m.Host(), cause))
 		} else if content, _ := m.UnassignedContent(); content != "" && m.State == pool.StateDraining {
 			p.Waiting = append(p.Waiting, fmt.Sprintf("the drain of %s cannot finish: %s", m.Host(), content))
 		}
@@ -80,7 +81,6 @@ type Explanation struct {
 	// Standing describes whether clients can find all of the publisher's content.
 	Standing judge.Judgement
 	// Wished is the desired number of owners and of complete replicas. Whole is the actual number of complete replicas.
-	// Whole is -1 if an indexer without the roles API has part of the chain, because the number is then unknown.
 	Wished, Whole int
 	Places        []Place
 	// Steps lists what a plan would do now. Waiting explains what prevents further steps.
@@ -102,64 +102,18 @@ type Place struct {
 	Role      admin.Role
 	Continued peer.ID `json:",omitempty"`
 	// Plain is true if the indexer has no roles API and so does not report the fields below.
-	Plain   bool `json:",omitzero"`
-	Ranges  []admin.Range
+	Plain   bool      `json:",omitzero"`
 	Since   time.Time `json:",omitzero"` // when the indexer got this role
 	Mark    string    `json:",omitempty"`
 	Height  uint64
 	Pending int
-	Filling bool    `json:",omitzero"`
 	Load    float64 // multihashes per second
-	// Reads is true if the indexer reads the chain for all replicas. It is set only in a pool that has segments.
+	// Reads is true if the indexer reads the chain for all replicas.
 	Reads bool `json:",omitzero"`
 	// NeverFetched is true if the indexer has tried to fetch the publisher's head, but has never got a valid one.
 	// LastError is the cause.
 	NeverFetched bool   `json:",omitzero"`
 	LastError    string `json:",omitempty"`
-}
-
-// Explain computes a plan for the view v, and returns the steps and reasons that concern publisher p.
-func Explain(v plan.View, p peer.ID) Explanation {
-	is := plan.AccountOf(v, p)
-	x := Explanation{Publisher: p, Wished: is.Wished, Whole: is.Whole, Bound: is.Bound, Waiting: string(is.Waiting)}
-	for _, ix := range v.Indexers {
-		if n := slices.IndexFunc(ix.Held, func(h plan.Held) bool { return h.Publisher == p }); n >= 0 {
-			h := ix.Held[n]
-			x.Places = append(x.Places, Place{
-				Indexer: ix.ID, State: stateOf(ix), Role: h.Role, Continued: h.Continued, Plain: ix.Plain,
-				Ranges: h.Ranges, Height: h.Height, Filling: h.Filling, Load: h.Load,
-			})
-		}
-	}
-	slices.SortFunc(x.Places, func(a, b Place) int { return cmp.Compare(a.Indexer, b.Indexer) })
-	for _, s := range plan.Plan(v) {
-		if s.Publisher == p {
-			x.Steps = append(x.Steps, planned(s))
-		}
-	}
-	return x
-}
-
-func stateOf(ix plan.Indexer) pool.State {
-	switch {
-	case ix.Lost:
-		return pool.StateLost
-	case ix.Crashing:
-		return pool.StateCrashing
-	case ix.Unwritable:
-		return pool.StateUnwritable
-	case ix.Resting:
-		return pool.StateResting
-	case !ix.Reachable:
-		return pool.StateDown
-	case ix.Draining:
-		return pool.StateDraining
-	case ix.Frozen:
-		return pool.StateFrozen
-	case ix.Standby:
-		return pool.StateStandby
-	}
-	return pool.StateActive
 }
 
 func (ctl *Controller) getExplain(hr *http.Request) (any, error) {
@@ -178,11 +132,14 @@ func (ctl *Controller) getExplain(hr *http.Request) (any, error) {
 // Explain describes a publisher by combining the members' reports (see Controller.Look) with the planner's next steps.
 func (ctl *Controller) Explain(id peer.ID) Explanation {
 	now := time.Now()
-	x, seen := Explain(ctl.Pool.Planner.Peek(now), id), ctl.Look(id)
-	x.Standing, x.Places, x.Events = seen.Standing, seen.Places, seen.Events
-	x.Waiting = cmp.Or(x.Waiting, seen.Waiting)
-	if x.Whole >= 0 {
-		x.Whole = x.Standing.Whole
+	x, v := ctl.Look(id), ctl.Pool.Planner.Peek(now)
+	account := plan.AccountOf(v, id)
+	x.Wished, x.Whole, x.Bound = account.Wished, x.Standing.Whole, account.Bound
+	x.Waiting = cmp.Or(string(account.Waiting), x.Waiting)
+	for _, s := range plan.Decide(v).Steps {
+		if s.Publisher == id {
+			x.Steps = append(x.Steps, planned(s))
+		}
 	}
 	for _, s := range ctl.Pool.Executor.Steps() {
 		if s.Publisher == id {
@@ -191,7 +148,7 @@ func (ctl *Controller) Explain(id peer.ID) Explanation {
 	}
 	x.Refused = ctl.Pool.Executor.Refusals(id, now)
 	switch plan.Reason(x.Waiting) {
-	case plan.WaitsUnread, plan.WaitsSource, plan.WaitsTarget, plan.WaitsOwner:
+	case plan.WaitsUnread, plan.WaitsTarget:
 		// The publisher is waiting for an indexer, so add the list of unusable indexers to the explanation.
 		if silent := ctl.unusableMembers(now); silent != "" {
 			x.Waiting += "; " + silent
@@ -223,8 +180,8 @@ func (ctl *Controller) Look(id peer.ID) Explanation {
 		}
 		x.Places = append(x.Places, Place{
 			Indexer: m.ID(), State: m.State, Role: r.Role, Continued: r.Continued,
-			Plain: m.Facts.Plain, Ranges: r.Ranges, Since: r.Since, Mark: r.Mark,
-			Height: r.Height, Pending: r.Pending, Filling: r.Filling,
+			Plain: m.Facts.Plain, Since: r.Since, Mark: r.Mark,
+			Height: r.Height, Pending: r.Pending,
 			Load: r.MultihashesPerSecond, NeverFetched: r.NeverFetched, LastError: r.LastError,
 			Reads: m.Up && r.Log != nil && r.Log.Duty == placement.Read,
 		})

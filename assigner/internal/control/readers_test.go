@@ -10,7 +10,7 @@ import (
 
 func TestDifferingSettingsOfReadersAreReported(t *testing.T) {
 	member := func(host string, reading admin.Reading) pool.Seen {
-		m := pool.Seen{Up: true, Facts: &pool.Facts{Node: admin.NodeStatus{Compares: true, Rules: &admin.Rules{Reading: reading}}}}
+		m := pool.Seen{Up: true, Facts: &pool.Facts{Node: admin.NodeStatus{SecretID: "secret", Rules: &admin.Rules{Reading: reading}}}}
 		m.Admin = "http://" + host
 		return m
 	}

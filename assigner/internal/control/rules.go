@@ -70,7 +70,7 @@ func describeDifferences(members []pool.Seen, current *poolpolicy.Policy, fronte
 
 // differingReaders describes the settings that would affect a publisher differently depending on the owner that reads its chain.
 func differingReaders(members []pool.Seen) (details []string) {
-	members = slices.DeleteFunc(slices.Clone(members), func(m pool.Seen) bool { return !m.Up || !m.Facts.Node.Compares })
+	members = slices.DeleteFunc(slices.Clone(members), func(m pool.Seen) bool { return !m.Up || !m.Facts.HasSecret() })
 	mirrors := groupByRules(members, func(r *admin.Rules) string { return strconv.FormatBool(r.Reading.HasMirror) })
 	if len(mirrors) > 1 {
 		without := listHosts(mirrors["false"])

@@ -71,15 +71,20 @@ func drain(r *request) setting {
 // describeDrain describes the effect of draining the given indexer now: which indexers would take over its
 // publishers, and how much space they would have left.
 func (ctl *Controller) describeDrain(id peer.ID) string {
-	v, to := ctl.Pool.Planner.Peek(time.Now()), make(map[peer.ID]int)
+	v, held := ctl.Pool.Planner.Peek(time.Now()), make(map[peer.ID]bool)
+	v.Moves = 0
 	var bytesEach int64 // average bytes per publisher
 	for i := range v.Indexers {
 		if ix := &v.Indexers[i]; ix.ID == id {
 			ix.Draining, bytesEach = true, ix.Stored/int64(max(len(ix.Held), 1))
+			for _, h := range ix.Held {
+				held[h.Publisher] = true
+			}
 		}
 	}
-	for _, s := range plan.Plan(v) {
-		if s.From == id {
+	to := make(map[peer.ID]int)
+	for _, s := range plan.Decide(v).Steps {
+		if plan.Gives(s.Kind) && held[s.Publisher] {
 			to[s.Indexer]++
 		}
 	}

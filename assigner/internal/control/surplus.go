@@ -13,10 +13,10 @@ import (
 	"github.com/signpost-index/signpost/internal/base/text"
 )
 
-// This file has the commands that delete replicas in a pool that has segments.
+// This file has the commands that delete replicas.
 
-// reportSurplus handles the command to clean up. It only describes the drops, because the planner orders them in any case.
-func (ctl *Controller) reportSurplus(r *request) (Done, error) {
+// clean handles the command to clean up. It only describes the drops, because the planner orders them in any case.
+func (ctl *Controller) clean(r *request) (Done, error) {
 	done := Done{DryRun: r.boolParam("dry-run", true), Text: "the pool has no surplus replicas that it can drop now"}
 	if r.err != nil {
 		return Done{}, r.err
@@ -24,7 +24,7 @@ func (ctl *Controller) reportSurplus(r *request) (Done, error) {
 	members := ctl.Pool.Registry.Members(time.Now())
 	var drops []string
 	isCopying := false
-	for _, t := range plan.Decide(ctl.Pool.Planner.Peek(time.Now())).Workload.Transfers {
+	for _, t := range pool.WorkloadOf(plan.Decide(ctl.Pool.Planner.Peek(time.Now()))).Transfers {
 		if t.Kind == admin.TransferDrop {
 			drops = append(drops, fmt.Sprintf("%s on %s", t, pool.HostOf(members, t.Indexer)))
 		} else {
@@ -40,8 +40,8 @@ func (ctl *Controller) reportSurplus(r *request) (Done, error) {
 	return done, nil
 }
 
-// discardSegments handles the command that makes an indexer drop all that it has of a publisher. The planner then restores the replicas.
-func (ctl *Controller) discardSegments(r *request) (Done, error) {
+// discard handles the command that makes an indexer drop all that it has of a publisher. The planner then restores the replicas.
+func (ctl *Controller) discard(r *request) (Done, error) {
 	dry, publisher, m := r.boolParam("dry-run", true), r.publisher(), r.indexer()
 	if r.err != nil {
 		return Done{DryRun: dry}, r.err

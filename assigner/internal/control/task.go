@@ -12,7 +12,7 @@ import (
 )
 
 // Task is a long-running operation with one step per indexer. Upgrades and re-indexes are requested by an operator and
-// stored. Tasks for drains and backfills are derived from the state of the pool, for display.
+// stored. Tasks for drains and copies are derived from the state of the pool, for display.
 type Task struct {
 	ID    string // such as "upgrade-3"
 	Kind  TaskKind
@@ -31,7 +31,7 @@ const (
 	TaskUpgrade TaskKind = "upgrade" // restarts indexers one at a time
 	TaskReindex TaskKind = "reindex" // reprocesses all ads, one indexer at a time
 	TaskDrain   TaskKind = "drain"   // moves an indexer's publishers to others
-	TaskFill    TaskKind = "fill"    // an indexer backfills older ads
+	TaskFill    TaskKind = "fill"    // an indexer copies content from others
 )
 
 // TaskState is the state of a task.

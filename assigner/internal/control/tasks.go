@@ -17,7 +17,6 @@ import (
 	"github.com/signpost-index/signpost/assigner/internal/pool"
 	"github.com/signpost-index/signpost/internal/base/text"
 	"github.com/signpost-index/signpost/internal/base/wait"
-	"github.com/signpost-index/signpost/internal/cluster/protocol"
 )
 
 // taskBehavior defines the behavior of one kind of task.
@@ -213,7 +212,7 @@ func (s TaskStep) skip(reason string, now time.Time) (TaskStep, error) {
 	return s.withState(StepSkipped, now, "%s", reason), nil
 }
 
-// Tasks returns the tasks that operators requested, oldest first. It appends a task for each drain and each backfill,
+// Tasks returns the tasks that operators requested, oldest first. It appends a task for each drain and for the copies to each indexer,
 // to show their progress.
 func (ctl *Controller) Tasks(now time.Time) []Task {
 	all := slices.Clone(ctl.Requested())
@@ -221,12 +220,8 @@ func (ctl *Controller) Tasks(now time.Time) []Task {
 	for _, d := range ctl.Requests.Current().Drains {
 		all = append(all, drainTask(d, members))
 	}
-	for i := range members {
-		if protocol.Segments {
-			all = append(all, copyTasks(members[i])...)
-		} else if t, ok := fillTask(members, i); ok {
-			all = append(all, t)
-		}
+	for _, m := range members {
+		all = append(all, copyTasks(m)...)
 	}
 	return all
 }
@@ -263,55 +258,4 @@ func copyTasks(m pool.Seen) []Task {
 	}
 	step := TaskStep{Indexer: m.ID(), Admin: m.Admin, State: StepRunning, Since: m.Incoming.Since, Text: "copied " + m.Incoming.String()}
 	return []Task{{ID: string(TaskFill) + "-" + m.ID().String(), Kind: TaskFill, State: TaskRunning, Steps: []TaskStep{step}}}
-}
-
-// behindAds is the number of pending ads above which an owner is considered to be catching up with a chain.
-const behindAds = 64
-
-// fillTask returns a task that shows the progress of members[i] in fetching older ads. It reports false if the member
-// is not fetching older ads. To measure progress, it compares the member's multihash count for each publisher with the
-// highest count on any other member.
-func fillTask(members []pool.Seen, i int) (t Task, ok bool) {
-	n := members[i]
-	if n.Facts == nil {
-		return t, false
-	}
-	publishers, filling, since := 0, false, n.At
-	var all, done uint64
-	for _, r := range n.Facts.Roles {
-		most := uint64(0)
-		for o, other := range members {
-			if o != i && other.Facts != nil {
-				if r := other.Facts.Role(r.Publisher); r != nil {
-					most = max(most, r.Multihashes)
-				}
-			}
-		}
-		if !r.Filling && (r.Role != admin.RoleOwner || r.Pending <= behindAds || most == 0) {
-			continue
-		}
-		publishers++
-		all, done, filling = all+most, done+min(r.Multihashes, most), filling || r.Filling
-		if !r.Since.IsZero() && r.Since.Before(since) {
-			since = r.Since
-		}
-	}
-	if publishers == 0 {
-		return t, false
-	}
-	words := fmt.Sprintf("fetching older ads of %s", text.Count(publishers, "publisher"))
-	if at := slices.IndexFunc(n.Facts.Node.Copies, func(c admin.Copy) bool { return c.To == n.Facts.ID }); at >= 0 {
-		c := n.Facts.Node.Copies[at]
-		words += fmt.Sprintf("; copying from %s, %.0f %% done", c.From, 100*c.Done)
-		if c.SecondsLeft > 0 {
-			words += fmt.Sprintf(", about %s left", (time.Duration(c.SecondsLeft) * time.Second).Round(time.Second))
-		}
-	} else if rate := n.Facts.Node.MultihashesPerSecond; !filling && !n.Facts.Frozen && done < all && rate > 0 {
-		// Estimate the progress only if no backfill is running. During a backfill, the indexer's multihash count also
-		// includes the newer ads that it already had, so the count does not measure the backfill.
-		left := time.Duration(min(float64(all-done)/rate, 1e9) * float64(time.Second))
-		words += fmt.Sprintf(", %d %% done, about %s left", done*100/all, left.Round(time.Second))
-	}
-	return Task{ID: string(TaskFill) + "-" + n.Facts.ID.String(), Kind: TaskFill, State: TaskRunning,
-		Steps: []TaskStep{{Indexer: n.Facts.ID, Admin: n.Admin, State: StepRunning, Since: since, Text: words}}}, true
 }

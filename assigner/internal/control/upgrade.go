@@ -10,7 +10,6 @@ import (
 
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/assigner/internal/intents"
-	"github.com/signpost-index/signpost/assigner/internal/plan"
 	"github.com/signpost-index/signpost/assigner/internal/pool"
 	"github.com/signpost-index/signpost/internal/base/text"
 )
@@ -128,7 +127,7 @@ func (ctl *Controller) awaitReady(ctx context.Context, set UpgradeSettings, s Ta
 func (ctl *Controller) restartBlocker(m pool.Seen, set UpgradeSettings, now time.Time) string {
 	members := ctl.Pool.Registry.Members(now)
 	most, err := set.maxDown(len(members))
-	others := slices.DeleteFunc(members, func(other pool.Seen) bool { return !other.Missing || other.ID() == m.ID() })
+	others := slices.DeleteFunc(slices.Clone(members), func(other pool.Seen) bool { return !other.Missing || other.ID() == m.ID() })
 	switch {
 	case m.Facts.Plain || m.Facts.Node.Started.IsZero():
 		return "the indexer does not support planned restarts: it is not a Signpost indexer"
@@ -138,12 +137,10 @@ func (ctl *Controller) restartBlocker(m pool.Seen, set UpgradeSettings, now time
 		return fmt.Sprintf("waiting for %s, such as %s, because at most %d may be down at a time",
 			text.Count(len(others), "unavailable indexer"), others[0].Name(), most)
 	}
-	w := plan.RestartWait(ctl.Pool.Planner.Peek(now), m.ID(), set.MinCopies, behindAds)
-	if w.Publishers == 0 {
-		return ""
+	if wait := ctl.Pool.Planner.RestartWait(m, set.MinCopies, members); wait != "" {
+		return fmt.Sprintf("waiting for %s on other indexers of %s", text.Count(set.MinCopies, "complete replica"), wait)
 	}
-	return fmt.Sprintf("waiting for %s on other indexers of %s",
-		text.Count(set.MinCopies, "complete replica"), pool.DescribeWait(w, ctl.Pool.Registry.Members(now)))
+	return ""
 }
 
 // Results that a client reports for the command that restarts an indexer.

@@ -108,7 +108,7 @@ func (w *networkWatch) works(f *pool.Facts, since time.Time) bool {
 			continue
 		}
 		height, had := last.heights[r.Publisher]
-		fetched := had || r.Continued == "" && !r.Filling // the height of a new role can come from another indexer
+		fetched := had || r.Continued == "" // the height of a new role can come from another indexer
 		progressed = progressed || fetched && r.Height > height
 	}
 	if known && last.since.Equal(since) && unreachable <= last.unreachable {

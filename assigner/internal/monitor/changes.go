@@ -9,7 +9,6 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/assigner/internal/pool"
-	"github.com/signpost-index/signpost/internal/cluster/protocol"
 	"github.com/signpost-index/signpost/internal/replicas/judge"
 )
 
@@ -79,7 +78,6 @@ func (w *publisherWatch) summary(state poolState, admission func(peer.ID) judge.
 // survivalWatch holds the last judgement of survival, and its inputs. The zero value is ready for use.
 type survivalWatch struct {
 	state   poolState
-	lags    lagWatch
 	cursors cursorWatch
 	behind  []laggard
 	result  survival
@@ -90,15 +88,10 @@ func (w *survivalWatch) update(state poolState, now time.Time, judge func([]pool
 	before, members := w.state.members, state.members
 	changed, all := state.changedSince(w.state)
 	var behind []laggard
-	switch {
-	case protocol.Segments && all:
+	if all {
 		behind = w.cursors.update(members, now)
-	case protocol.Segments:
+	} else {
 		behind = w.cursors.updateChanged(members, changed, now)
-	case all:
-		behind = w.lags.update(members, now)
-	default:
-		behind = w.lags.updateChanged(members, changed, now)
 	}
 	// A publisher that is safe does not affect the result, so it is judged like no publisher at all.
 	changedAreSafe := func(members []pool.Seen) bool {
@@ -112,20 +105,4 @@ func (w *survivalWatch) update(state poolState, now time.Time, judge func([]pool
 	}
 	w.state, w.behind = state, behind
 	return w.result
-}
-
-// updateChanged is like update, but examines only the changed publishers, and those whose result depends on the time.
-func (w *lagWatch) updateChanged(members []pool.Seen, changed []peer.ID, now time.Time) []laggard {
-	examined := slices.AppendSeq(slices.Clone(changed), maps.Keys(w.advancing))
-	for key := range w.lags {
-		examined = append(examined, key.publisher)
-	}
-	leads := w.leads
-	behind := w.update(pool.Only(members, examined), now)
-	for _, id := range examined {
-		delete(leads, id)
-	}
-	maps.Copy(leads, w.leads)
-	w.leads = leads
-	return behind
 }

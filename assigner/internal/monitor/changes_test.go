@@ -13,6 +13,7 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/assigner/internal/intents"
 	"github.com/signpost-index/signpost/assigner/internal/pool"
+	"github.com/signpost-index/signpost/assigner/internal/roletest"
 	"github.com/signpost-index/signpost/internal/replicas/judge"
 	"github.com/signpost-index/signpost/internal/testutil/seedtest"
 )
@@ -22,12 +23,7 @@ import (
 func TestIncrementalResultsEqualFreshOnes(t *testing.T) {
 	const publishers = 6
 	rng := rand.New(rand.NewPCG(seedtest.Seed(t), 0))
-	roleAt := func(n int, height uint64) admin.PublisherRole {
-		id := peer.ID(fmt.Sprint(n))
-		return admin.PublisherRole{
-			Publisher: id, Role: admin.RoleOwner, Ranges: []admin.Range{{}}, Mark: fmt.Sprint(height), Height: height,
-		}
-	}
+	roleAt := func(n int, height uint64) admin.PublisherRole { return roletest.Owner(peer.ID(fmt.Sprint(n)), height) }
 	members := make([]pool.Seen, 2)
 	for i := range members {
 		var roles []admin.PublisherRole
@@ -46,7 +42,7 @@ func TestIncrementalResultsEqualFreshOnes(t *testing.T) {
 		return judgeSurvival(members, 2, intents.Requests{}, true, behind)
 	}
 	var incremental survivalWatch
-	var lags lagWatch
+	var lags cursorWatch
 	var summaries publisherWatch
 	var denied peer.ID
 	admission := func(id peer.ID) judge.Admission { return judge.Admission{Denied: id == denied} }
@@ -61,7 +57,7 @@ func TestIncrementalResultsEqualFreshOnes(t *testing.T) {
 		case choice < 3:
 			set(i, n, roleAt(n, 1))
 		case choice < 4:
-			role.OffChain = true
+			role.Unsure = true
 			set(i, n, role)
 		case choice < 6:
 			members[0].Missing = choice == 4 && !members[0].Missing

@@ -2,6 +2,7 @@ package monitor
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 	"time"
 
@@ -9,13 +10,29 @@ import (
 
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/assigner/internal/pool"
+	"github.com/signpost-index/signpost/internal/base/text"
 	"github.com/signpost-index/signpost/internal/content/segment"
 )
 
-// cursorWatch tracks the members of a pool with segments that have not applied all entries of a publisher's owners. Holders and frozen
+// cursorWatch tracks the members that have not applied all entries of a publisher's owners. Holders and frozen
 // members count too, because they return removed content while they lag. The zero value is ready for use.
 type cursorWatch struct {
-	lags map[ownerKey]cursorLag
+	lags map[roleKey]cursorLag
+}
+
+type roleKey struct{ indexer, publisher peer.ID }
+
+// laggard is a member that has not kept up with the owners of a publisher.
+type laggard struct {
+	publisher peer.ID
+	indexer   peer.ID
+	host      string
+	entries   uint64 // the number of log entries that it has not applied
+	stuck     bool   // it is making no progress
+}
+
+func (l laggard) String() string {
+	return fmt.Sprintf("%s has not applied the last %d entries of the log of %s", l.host, l.entries, text.Short(l.publisher.String()))
 }
 
 // cursorLag is what a member has yet to apply.
@@ -53,13 +70,13 @@ func (w *cursorWatch) update(members []pool.Seen, now time.Time) (behind []lagga
 		}
 	})
 	before := w.lags
-	w.lags = make(map[ownerKey]cursorLag)
+	w.lags = make(map[roleKey]cursorLag)
 	eachLog(func(m pool.Seen, publisher peer.ID, log *admin.Log) {
 		if !slices.ContainsFunc(owners[publisher], func(owner segment.Report) bool { return !log.HasApplied(owner) }) {
 			return
 		}
 		leader := slices.MaxFunc(owners[publisher], func(a, b segment.Report) int { return cmp.Compare(log.Behind(a), log.Behind(b)) })
-		key, applied := ownerKey{m.ID(), publisher}, segment.Report{}.Behind(log.Report)
+		key, applied := roleKey{m.ID(), publisher}, segment.Report{}.Behind(log.Report)
 		l, isKnown := before[key]
 		if !isKnown || log.HasApplied(l.target) {
 			l.target, l.since = leader, now

@@ -17,7 +17,7 @@ func TestLongSyncDoesNotTurnLagOfDeadPublisherIntoWarning(t *testing.T) {
 	requests, _ := intents.Open("") // in memory only
 	mon := New(Config{Controller: &control.Controller{Config: control.Config{Requests: requests}}})
 	start := time.Now()
-	working := admin.PublisherRole{Publisher: "working", Role: admin.RoleOwner, Ranges: []admin.Range{{}}, Pending: 1, IndexSeconds: 7200}
+	working := admin.PublisherRole{Publisher: "working", Role: admin.RoleOwner, Pending: 1, IndexSeconds: 7200}
 	dead := working
 	dead.Publisher, dead.LastError, dead.Obstacles.Unreachable = "dead", "connection refused", true
 

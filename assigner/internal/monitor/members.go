@@ -87,7 +87,7 @@ type Member struct {
 	New bool `json:",omitzero"`
 	// Waiting is set while a drain of the indexer waits. It gives the number of publishers, an example, and the cause.
 	Waiting string `json:",omitempty"`
-	// Drain and Incoming are the progress of its drain and of all copies to it. They are set only in a pool that has segments.
+	// Drain and Incoming are the progress of its drain and of all copies to it.
 	Drain, Incoming pool.Progress `json:",omitzero"`
 	// AsOf is when these figures were read. It is present only if the indexer is currently not responding.
 	AsOf time.Time `json:",omitzero"`
@@ -179,7 +179,6 @@ type Placement struct {
 	Role      admin.Role `json:",omitempty"`
 	Continued peer.ID    `json:",omitempty"`
 	State     pool.State
-	Filling   bool `json:",omitzero"` // it is backfilling older ads
 	// Unfetched is the reason why the indexer has never fetched a valid head from the publisher. It is empty if the
 	// indexer has succeeded or has not tried yet.
 	Unfetched string `json:",omitempty"`
@@ -201,7 +200,6 @@ func Placements(p *pool.Pool, now time.Time) []Placement {
 				Role:      r.Role,
 				Continued: r.Continued,
 				State:     s.State,
-				Filling:   r.Filling,
 			}
 			if r.NeverFetched {
 				row.Unfetched = r.LastError

@@ -134,7 +134,7 @@ func (mon *Monitor) current() views {
 func (mon *Monitor) preview(now time.Time) (p preview) {
 	view := mon.Pool.Planner.Peek(now)
 	p.advice = plan.Advise(view)
-	groups, steps := make(stepGroups), plan.Plan(view)
+	groups, steps := make(stepGroups), plan.Decide(view).Steps
 	for _, s := range steps {
 		groups.Add(s)
 	}
@@ -230,7 +230,7 @@ func detailOf(x control.Explanation) *poolpage.Detail {
 	for _, p := range x.Places {
 		d.Places = append(d.Places, poolpage.Place{
 			Node: p.Indexer, State: string(p.State), Role: string(p.Role), Continued: p.Continued, Since: p.Since,
-			Height: p.Height, Lag: p.Pending, Filling: p.Filling, Rate: p.Load, LastError: p.LastError,
+			Height: p.Height, Lag: p.Pending, Rate: p.Load, LastError: p.LastError,
 		})
 	}
 	for _, r := range x.Refused {

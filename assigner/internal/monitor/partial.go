@@ -13,6 +13,7 @@ import (
 	"github.com/signpost-index/signpost/internal/base/advice"
 	"github.com/signpost-index/signpost/internal/base/text"
 	"github.com/signpost-index/signpost/internal/cluster/fullness"
+	"github.com/signpost-index/signpost/internal/content/segment"
 )
 
 // This file rates a partial index: a pool that is meant to fill its quotas, and to leave the remaining content to a fallback. Being full
@@ -56,7 +57,7 @@ func hasOtherLimit(m pool.Seen) bool {
 	return tightest.Kind != fullness.Quota
 }
 
-// hasStoredAll reports whether an owner or a holder has left out none of a publisher's advertisements.
+// hasStoredAll reports whether a member that follows the chain knows that the pool has stored all of a publisher's advertisements.
 func hasStoredAll(members []pool.Seen, publisher peer.ID) bool {
 	return slices.ContainsFunc(members, func(m pool.Seen) bool {
 		if m.Facts == nil {
@@ -66,10 +67,8 @@ func hasStoredAll(members []pool.Seen, publisher peer.ID) bool {
 		if r == nil || r.Pending > 0 || r.Obstacles.Walking {
 			return false
 		}
-		if r.Role == admin.RoleOwner {
-			return r.LeftOut == 0
-		}
-		return len(r.Ranges) > 0 && r.Ranges[len(r.Ranges)-1].To == r.Mark
+		keepsLog := r.Log != nil && r.Log.Role != segment.Holder
+		return (r.Role == admin.RoleOwner || keepsLog) && r.LeftOut == 0
 	})
 }
 

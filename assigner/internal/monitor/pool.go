@@ -139,11 +139,6 @@ func nodeOf(k pool.Seen, alone bool) poolpage.Node {
 			n.ReserveBytes, n.ReserveAt = boundedBytes(d.MinFreeBytes), limit
 		}
 	}
-	for _, r := range f.Roles {
-		if r.Filling {
-			n.Filling++
-		}
-	}
 	if !alone && !slices.ContainsFunc(n.Actions, func(a poolpage.Action) bool { return a.Apart }) {
 		n.Keep = "To remove it, drain it first."
 		if !k.Up {

@@ -17,7 +17,7 @@ var public = newAllowlist(map[reflect.Type]string{
 	reflect.TypeFor[health.Machines](): "Machines BytesEach Zones",
 	reflect.TypeFor[poolpage.Node](): "ID Name Admin State Why Error Moves Usage FreezeAt UsageOf DiskUsage RoomBytes FreeBytes " +
 		"FullIn NearFull QuotaUsage StoredBytes " +
-		"QuotaBytes Owned Held Rate Lag Lookups LookupSeconds Plain Old Filling Version Seen Actions Keep " +
+		"QuotaBytes Owned Held Rate Lag Lookups LookupSeconds Plain Old Version Seen Actions Keep " +
 		"Full ReserveBytes ReserveAt Zone",
 	reflect.TypeFor[poolpage.Daemon]():    "Name Role State Self Silent",
 	reflect.TypeFor[poolpage.Task]():      "ID State Done Total Node Step Actions",
@@ -28,7 +28,7 @@ var public = newAllowlist(map[reflect.Type]string{
 	reflect.TypeFor[poolpage.Event]():     "Time Kind Publisher Indexer From Text Error",
 	reflect.TypeFor[poolpage.Action]():    "Label Do Ask Field FieldLabel Apart",
 	reflect.TypeFor[poolpage.Detail]():    "ID Places Standing Waiting Events",
-	reflect.TypeFor[poolpage.Place]():     "Node State Role Continued Since Height Lag Filling Rate LastError",
+	reflect.TypeFor[poolpage.Place]():     "Node State Role Continued Since Height Lag Rate LastError",
 	reflect.TypeFor[poolpage.Turn]():      "Since Until State Why",
 	reflect.TypeFor[poolpage.Chart]():     "Over Values",
 

@@ -8,6 +8,7 @@ import (
 
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/assigner/internal/pool"
+	"github.com/signpost-index/signpost/assigner/internal/roletest"
 	"github.com/signpost-index/signpost/internal/features/poolpage"
 	"github.com/signpost-index/signpost/internal/replicas/judge"
 )
@@ -17,7 +18,7 @@ func has(name string, publishers ...peer.ID) pool.Seen {
 	f := &pool.Facts{ID: peer.ID(name)}
 	var roles []admin.PublisherRole
 	for _, id := range publishers {
-		roles = append(roles, admin.PublisherRole{Publisher: id, Role: admin.RoleOwner, Ranges: []admin.Range{{}}, Mark: "ad", Height: 1})
+		roles = append(roles, roletest.Owner(id, 1))
 	}
 	f.SetRoles(roles)
 	return pool.Seen{PoolMember: admin.PoolMember{Admin: name}, Facts: f, Up: true}

@@ -9,14 +9,12 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/api/admin"
-	"github.com/signpost-index/signpost/assigner/internal/conflict"
 	"github.com/signpost-index/signpost/assigner/internal/control"
 	"github.com/signpost-index/signpost/assigner/internal/intents"
 	"github.com/signpost-index/signpost/assigner/internal/pool"
 	"github.com/signpost-index/signpost/internal/base/memo"
 	"github.com/signpost-index/signpost/internal/base/text"
 	"github.com/signpost-index/signpost/internal/content/segment"
-	"github.com/signpost-index/signpost/internal/replicas/holdings"
 	"github.com/signpost-index/signpost/internal/replicas/placement"
 )
 
@@ -55,13 +53,11 @@ func shortfalls(members []pool.Seen, replication int, requests intents.Requests)
 func countReplicas(members []pool.Seen, replication int, requests intents.Requests) map[peer.ID]shortfall {
 	type replicas struct {
 		owners     int
-		parts      []holdings.Part
 		logs       logReplicas
 		hasContent bool
 		hidden     bool // some indexer hides the content
 		deleted    bool // the pool has deleted the content
 		unexpired  bool // some indexer has not found the publisher to have expired
-		plain      bool // some indexer does not report which ranges of the chain it stores
 	}
 	all := make(map[peer.ID]*replicas)
 	for _, m := range members {
@@ -74,21 +70,15 @@ func countReplicas(members []pool.Seen, replication int, requests intents.Reques
 				r = new(replicas)
 				all[role.Publisher] = r
 			}
-			r.hasContent = r.hasContent || role.Mark != "" || len(role.Spans)+len(role.Borrowed) > 0
+			r.hasContent = r.hasContent || role.Mark != "" || role.Log != nil && role.Log.HasItems()
 			r.unexpired = r.unexpired || !pool.HasExpired(role)
 			r.logs.add(m.ID(), role.Log, m.Missing && !m.Resting)
 			if m.Missing && !m.Resting {
-				r.parts = append(r.parts, holdings.Part{Layout: role.Layout}.OrderOnly())
 				continue
 			}
 			if role.Role == admin.RoleOwner && (!m.Facts.Frozen || m.Resting) {
 				r.owners++
 			}
-			r.plain = r.plain || m.Facts.Plain
-			r.parts = append(r.parts, holdings.Part{
-				Ranges: role.Ranges, Spans: role.Spans, Borrowed: role.Borrowed, LacksContent: len(role.LeansOn) > 0,
-				Layout: role.Layout, OffChain: holdings.OffChainNames(role.OffChain, role.OffChainParts),
-			})
 			r.deleted = r.deleted || role.Obstacles.Deleted
 			r.hidden = r.hidden || pool.HidesContent(role)
 		}
@@ -100,28 +90,15 @@ func countReplicas(members []pool.Seen, replication int, requests intents.Reques
 		s := shortfall{wanted: wanted, owners: r.owners, stored: wanted, denied: !requests.Policy.Allows(id)}
 		if r.deleted || !r.unexpired || s.denied && (!r.hasContent || r.hidden) { // lookups do not depend on it
 			s.owners = wanted
-			counts[id] = s
-			continue
-		}
-		if len(r.logs.kept)+len(r.logs.absent) > 0 {
+		} else {
 			s.stored = r.logs.count(wanted)
-			counts[id] = s
-			continue
-		}
-		if !r.plain && !r.hidden {
-			for i := range r.parts {
-				s.stored = holdings.OffChainCopies(r.parts, i, s.stored)
-			}
-		}
-		if r.hasContent && !r.plain {
-			s.stored = min(s.stored, storedReplicas(r.parts, r.owners, wanted))
 		}
 		counts[id] = s
 	}
 	return counts
 }
 
-// logReplicas has the reports about one publisher in a pool that has segments.
+// logReplicas has the reports about one publisher.
 type logReplicas struct {
 	kept     []segment.Report
 	absent   map[peer.ID]segment.Report
@@ -175,28 +152,6 @@ func wantedReplicas(members []pool.Seen, replication int, requests intents.Reque
 	}
 }
 
-// storedReplicas counts the replicas of a chain, up to the desired number. The content of a frozen indexer counts as a
-// replica even though the newest ads are missing. That problem is reported separately, as a missing owner.
-func storedReplicas(parts []holdings.Part, owners, desired int) int {
-	if owners >= desired {
-		return holdings.ObtainableCopies(parts, desired)
-	}
-	continued := make(map[string]int)
-	for _, p := range parts {
-		for _, r := range slices.Concat(p.Ranges, p.Spans) {
-			continued[r.From]++
-		}
-	}
-	for i, p := range parts {
-		last := len(p.Ranges) - 1
-		if last >= 0 && p.Ranges[last].To != "" && continued[p.Ranges[last].To] == 0 {
-			parts[i].Ranges = slices.Clone(p.Ranges)
-			parts[i].Ranges[last].To = ""
-		}
-	}
-	return holdings.ObtainableCopies(parts, desired)
-}
-
 // underReplicated summarizes the publishers that have had too few replicas for at least underReplicatedAfter.
 type underReplicated struct {
 	publishers int
@@ -223,17 +178,14 @@ type ReplicaWatch struct {
 
 	lastSurvival memo.Last[string, survival]
 	judged       survivalWatch // guarded by the lock of lastSurvival
-
-	lastConflicts memo.Last[struct{}, []conflict.Conflict]
 }
 
 // NewReplicaWatch returns a ReplicaWatch for ctl's pool.
 func NewReplicaWatch(ctl *control.Controller) *ReplicaWatch {
 	return &ReplicaWatch{
-		controller:    ctl,
-		last:          memo.Last[struct{}, underReplicated]{Age: time.Second, Rest: 30},
-		lastSurvival:  memo.Last[string, survival]{Age: time.Second, Rest: 30},
-		lastConflicts: memo.Last[struct{}, []conflict.Conflict]{Age: time.Second, Rest: 30},
+		controller:   ctl,
+		last:         memo.Last[struct{}, underReplicated]{Age: time.Second, Rest: 30},
+		lastSurvival: memo.Last[string, survival]{Age: time.Second, Rest: 30},
 	}
 }
 

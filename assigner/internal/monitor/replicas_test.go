@@ -9,34 +9,32 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/assigner/internal/intents"
 	"github.com/signpost-index/signpost/assigner/internal/pool"
+	"github.com/signpost-index/signpost/assigner/internal/roletest"
 )
 
 func TestShortfalls(t *testing.T) {
 	type change func(*pool.Seen)
 	owner := func(changes ...change) pool.Seen {
-		s := has("indexer", "p")
+		s := has("indexer")
+		s.Facts.SetRoles([]admin.PublisherRole{roletest.WithSegments("p", admin.RoleOwner, "++")})
 		for _, c := range changes {
 			c(&s)
 		}
 		return s
 	}
-	covering := func(from, to string) change {
-		return func(s *pool.Seen) { s.Facts.Roles[0].Ranges = []admin.Range{{From: from, To: to}} }
+	with := func(role admin.Role, items string) change {
+		return func(s *pool.Seen) { s.Facts.SetRoles([]admin.PublisherRole{roletest.WithSegments("p", role, items)}) }
 	}
 	frozen := func(s *pool.Seen) { s.Facts.Frozen = true }
 	down := func(s *pool.Seen) { s.Up, s.Missing = false, true }
 	restarting := func(s *pool.Seen) { s.Resting = true }
 	lagging := func(s *pool.Seen) { s.Facts.Roles[0].Pending = 100 }
 	preset := func(s *pool.Seen) { s.Preset = []peer.ID{"p"} }
-	offChain := func(names ...string) change {
-		return func(s *pool.Seen) { s.Facts.Roles[0].OffChain, s.Facts.Roles[0].OffChainParts = true, names }
-	}
-	inactive := func(s *pool.Seen) { s.Facts.Roles[0].Obstacles.Inactive = true }
 	oneStored := shortfall{wanted: 2, owners: 2, stored: 1}
-	stopped := owner(frozen, covering("", "ad"))
+	stopped := owner(frozen, with(admin.RoleOwner, "+-"))
 	var oneReplica intents.Requests
 	oneReplica.Copies = []intents.Copies{{Publisher: "p", Copies: 1}}
-	successor := owner(covering("ad", ""))
+	successor := owner(with(admin.RoleOwner, "-+"))
 
 	for name, tc := range map[string]struct {
 		members  []pool.Seen
@@ -47,18 +45,13 @@ func TestShortfalls(t *testing.T) {
 		"lagging":             {members: []pool.Seen{owner(), owner(lagging)}},
 		"planned restart":     {members: []pool.Seen{owner(), owner(frozen, down, restarting)}},
 		"not read yet":        {members: []pool.Seen{owner(), {Awaited: true}}},
-		"handed off":          {members: []pool.Seen{owner(), stopped, successor}},
+		"moved":               {members: []pool.Seen{owner(), owner(frozen, with(admin.RoleHolder, "+-")), successor}},
 		"pinned to one":       {members: []pool.Seen{owner(preset)}},
 		"one replica wanted":  {members: []pool.Seen{owner()}, requests: oneReplica},
 		"down":                {members: []pool.Seen{owner(), owner(down)}, want: shortfall{wanted: 2, owners: 1, stored: 1}},
-		"frozen":              {members: []pool.Seen{owner(), stopped}, want: shortfall{wanted: 2, owners: 1, stored: 2}},
+		"frozen":              {members: []pool.Seen{owner(), owner(frozen)}, want: shortfall{wanted: 2, owners: 1, stored: 2}},
 		"two of three frozen": {members: []pool.Seen{stopped, stopped, successor}, want: shortfall{wanted: 2, owners: 1, stored: 1}},
-		"needs a backfill":    {members: []pool.Seen{owner(), successor}, want: shortfall{wanted: 2, owners: 2, stored: 1}},
-
-		"same branch":           {members: []pool.Seen{owner(offChain("a", "b")), owner(offChain("b", "a"))}},
-		"unique branch":         {members: []pool.Seen{owner(offChain("a", "b")), owner(offChain("a"))}, want: oneStored},
-		"unnamed branches":      {members: []pool.Seen{owner(offChain("")), owner(offChain(""))}, want: oneStored},
-		"unique branch, hidden": {members: []pool.Seen{owner(offChain("a")), owner(inactive)}},
+		"needs a copy":        {members: []pool.Seen{owner(), successor}, want: oneStored},
 	} {
 		if got := shortfalls(tc.members, 2, tc.requests)["p"]; got != tc.want {
 			t.Errorf("%s: got %+v, want %+v", name, got, tc.want)
@@ -66,7 +59,7 @@ func TestShortfalls(t *testing.T) {
 	}
 }
 
-// TestShortfallsAreReportedOnlyIfLasting checks that a brief lack of replicas is not reported. During a steady stream of handoffs,
+// TestShortfallsAreReportedOnlyIfLasting checks that a brief lack of replicas is not reported. During a steady stream of moves,
 // there is always some publisher that briefly lacks a replica.
 func TestShortfallsAreReportedOnlyIfLasting(t *testing.T) {
 	var w ReplicaWatch

@@ -1,17 +1,14 @@
 package monitor
 
 import (
-	"cmp"
 	"fmt"
 	"maps"
-	"math"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
-	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/assigner/internal/intents"
 	"github.com/signpost-index/signpost/assigner/internal/pool"
 	"github.com/signpost-index/signpost/internal/base/text"
@@ -49,6 +46,9 @@ func (w *ReplicaWatch) survival() survival {
 	})
 }
 
+// BehindDetail returns the detail text for the condition health.ReplicaBehind, or "".
+func (w *ReplicaWatch) BehindDetail(time.Time) string { return w.survival().stuck }
+
 // reliability returns a string that changes when the pool can no longer rely on a member, or can do so again.
 func reliability(members []pool.Seen) string {
 	var b strings.Builder
@@ -60,7 +60,7 @@ func reliability(members []pool.Seen) string {
 
 // works reports whether a member could stand in for another one now.
 func works(m pool.Seen) bool {
-	return m.Facts != nil && !m.Missing && !m.Facts.Node.Damaged && m.Facts.Node.LostShare == 0
+	return m.Facts != nil && !m.Missing && !m.Facts.IsDamaged()
 }
 
 // judgeSurvival is a pure function. behind must be sorted by publisher.
@@ -120,35 +120,24 @@ func judgeSurvival(members []pool.Seen, replication int, requests intents.Reques
 	return s
 }
 
-// replicasByPublisher returns what the members have reported. Only the owners in behind are compared by their progress.
+// replicasByPublisher returns what the members have reported. All but those in behind may lag.
 func replicasByPublisher(members []pool.Seen, behind []laggard) map[peer.ID][]holdings.Replica {
-	lagging := make(map[ownerKey]bool, len(behind))
+	lagging := make(map[roleKey]bool, len(behind))
 	for _, l := range behind {
-		lagging[ownerKey{l.indexer, l.publisher}] = true
+		lagging[roleKey{l.indexer, l.publisher}] = true
 	}
 	replicas := make(map[peer.ID][]holdings.Replica)
-	hidden := make(map[peer.ID]bool)
 	unexpired := make(map[peer.ID]bool)
 	for _, m := range members {
 		for i := range m.Publishers() {
 			role := m.Facts.Roles[i]
 			r := m.Replica(role)
-			if !lagging[ownerKey{m.ID(), role.Publisher}] {
-				r.Tolerance = math.MaxUint32
-			}
-			if pool.HidesContent(role) {
-				hidden[role.Publisher] = true
-			}
+			r.MayLag = !lagging[roleKey{m.ID(), role.Publisher}]
 			unexpired[role.Publisher] = unexpired[role.Publisher] || !pool.HasExpired(role)
 			replicas[role.Publisher] = append(replicas[role.Publisher], r)
 		}
 	}
 	maps.DeleteFunc(replicas, func(id peer.ID, _ []holdings.Replica) bool { return !unexpired[id] })
-	for id := range hidden {
-		for i := range replicas[id] {
-			replicas[id][i].OffChain = false // lookups do not depend on hidden content
-		}
-	}
 	return replicas
 }
 
@@ -161,17 +150,6 @@ func compareEach(all []holdings.Replica) (result holdings.Result) {
 			wanted = 2
 		}
 		others := slices.Concat(all[:i], all[i+1:])
-		// lagWatch compares only the owners that ingest. An indexer that has stopped can have content beyond its ranges, and the owners
-		// never catch up with that if the publisher is unreachable or has lost those blocks.
-		if stopped := needed.Role == admin.RoleHolder || needed.Frozen; stopped && (needed.Above > 0 || needed.Top > 0) {
-			var onlyRead uint64 // the number of newer advertisements, whose content a holder has skipped
-			if needed.Role == admin.RoleHolder && needed.Above == 0 {
-				onlyRead = needed.Height - min(needed.Top, needed.Height)
-			}
-			for j := range others {
-				others[j].Tolerance = min(others[j].Tolerance, onlyRead)
-			}
-		}
 		result = holdings.Compare(others, needed, holdings.ConfirmedContent, wanted)
 		if !result.Enough() {
 			break
@@ -206,7 +184,7 @@ func whyAtRisk(publisher peer.ID, wanted int, result holdings.Result, members []
 		return behind[i].String()
 	}
 	keepers := keepersOf(publisher, members)
-	if progress := backfillProgress(publisher, keepers); progress != "" {
+	if progress := copyProgress(publisher, keepers); progress != "" {
 		return progress
 	}
 	for _, m := range keepers {
@@ -225,24 +203,13 @@ func keepersOf(publisher peer.ID, members []pool.Seen) []pool.Seen {
 	return slices.DeleteFunc(slices.Clone(members), func(m pool.Seen) bool { return m.Facts == nil || m.Facts.Role(publisher) == nil })
 }
 
-// backfillProgress describes a backfill of the publisher at one of its keepers. It returns "" if there is none.
-func backfillProgress(publisher peer.ID, keepers []pool.Seen) string {
+// copyProgress describes the copies to one of a publisher's keepers. It returns "" if there are none.
+func copyProgress(publisher peer.ID, keepers []pool.Seen) string {
 	name := text.Short(publisher.String())
 	for _, m := range keepers {
 		if works(m) && m.Incoming.Bytes > 0 {
 			return fmt.Sprintf("%s is on %s, which has copied %s", name, m.Host(), m.Incoming)
 		}
-		if !works(m) || m.Facts.Node.Frozen || !m.Facts.Role(publisher).Filling {
-			continue
-		}
-		if copies := MemberOf(m).Copies; len(copies) > 0 {
-			return fmt.Sprintf("%s is copying %s, and is %.0f %% done", m.Host(), name, 100*min(max(copies[0].Done, 0), 1))
-		}
-		fetching := fmt.Sprintf("%s is fetching the older content of %s", m.Host(), name)
-		if pending := m.Facts.Role(publisher).Pending; pending > 0 {
-			fetching += ", with " + text.Count(pending, "advertisement") + " pending"
-		}
-		return fetching
 	}
 	return ""
 }
@@ -253,142 +220,4 @@ func repairStart(m pool.Seen) string {
 		return ""
 	}
 	return "; the repair starts at " + pool.Clock(m.LostAt) + " unless it returns"
-}
-
-// laggard is an owner that has not kept up with another owner of its publisher.
-type laggard struct {
-	publisher peer.ID
-	indexer   peer.ID
-	host      string
-	has, of   uint64 // the numbers of advertisements that it and the leading owner have applied
-	entries   uint64 // the number of log entries that it has not applied, if the pool has segments
-	stuck     bool   // it is neither working on them nor making progress
-}
-
-func (l laggard) String() string {
-	name := text.Short(l.publisher.String())
-	if l.entries > 0 {
-		return fmt.Sprintf("%s has not applied the last %d entries of the log of %s", l.host, l.entries, name)
-	}
-	if l.has >= l.of {
-		return fmt.Sprintf("%s has other advertisements of %s than its replica", l.host, name)
-	}
-	return fmt.Sprintf("%s has %d of the %d advertisements of %s", l.host, l.has, l.of, name)
-}
-
-// lagWatch tracks the owners that are behind another. The zero value is ready for use.
-type lagWatch struct {
-	lags  map[ownerKey]lag
-	leads map[peer.ID]lead // by publisher
-	// advancing has the publishers whose lead will change even if they make no progress.
-	advancing map[peer.ID]bool
-}
-
-// lead holds two samples of the progress of a publisher's leading owner. The older one is at least behindAfter old, or zero.
-type lead struct {
-	older, newer progress
-	sampled      time.Time // when newer was seen
-}
-
-// advance returns the samples after the given progress has been seen.
-func (l lead) advance(p progress, now time.Time) lead {
-	if now.Sub(l.sampled) < behindAfter || l.restsAt(p) {
-		return l
-	}
-	return lead{older: l.newer, newer: p, sampled: now}
-}
-
-// restsAt reports whether both samples are p.
-func (l lead) restsAt(p progress) bool { return l.older == p && l.newer == p }
-
-type ownerKey struct{ indexer, publisher peer.ID }
-
-// lag is the progress that an owner has yet to reach.
-type lag struct {
-	target, own    progress
-	since, changed time.Time // when target and own were first seen
-}
-
-// progress is what an owner has applied.
-type progress struct {
-	mark          string
-	height, above uint64
-}
-
-func progressOf(r *admin.PublisherRole) progress { return progress{r.Mark, r.Height, r.Above} }
-
-// reaches reports whether an owner at p has caught up with one at target.
-func (p progress) reaches(target progress) bool {
-	return p == target || holdings.Compare([]holdings.Replica{p.replica()}, target.replica(), holdings.ConfirmedContent, 1).Enough()
-}
-
-// replica returns an owner with the complete chain up to p.
-func (p progress) replica() holdings.Replica {
-	return holdings.Replica{CoveredPublisher: &admin.CoveredPublisher{
-		Role: admin.RoleOwner, Ranges: []admin.Range{{}}, Mark: p.mark, Height: p.height, Above: p.above,
-	}}
-}
-
-// update records the members' progress, and returns the owners that lack content that another has had for behindAfter.
-func (w *lagWatch) update(members []pool.Seen, now time.Time) (behind []laggard) {
-	eachOwner := func(visit func(pool.Seen, *admin.PublisherRole)) {
-		for _, m := range members {
-			if !works(m) || m.Facts.Plain || m.Facts.Frozen {
-				continue
-			}
-			for _, role := range m.Facts.Roles {
-				if role.Role == admin.RoleOwner {
-					visit(m, role)
-				}
-			}
-		}
-	}
-	leading, owners := make(map[peer.ID]progress), make(map[peer.ID]int)
-	eachOwner(func(_ pool.Seen, role *admin.PublisherRole) {
-		owners[role.Publisher]++
-		best := leading[role.Publisher]
-		if cmp.Or(cmp.Compare(role.Height, best.height), cmp.Compare(role.Above, best.above)) > 0 {
-			leading[role.Publisher] = progressOf(role)
-		}
-	})
-	leads := make(map[peer.ID]lead, len(leading))
-	w.advancing = make(map[peer.ID]bool)
-	for publisher, p := range leading {
-		l := w.leads[publisher].advance(p, now)
-		leads[publisher] = l
-		if !l.restsAt(p) {
-			w.advancing[publisher] = true
-		}
-	}
-	before := w.lags
-	w.lags, w.leads = make(map[ownerKey]lag), leads
-	eachOwner(func(m pool.Seen, role *admin.PublisherRole) {
-		own, leader := progressOf(role), leading[role.Publisher]
-		if role.Unsure && owners[role.Publisher] > 1 {
-			own.above = 0 // it is only an upper bound, so frontends do not count it either
-		}
-		if own.reaches(leader) || leader == (progress{}) {
-			return
-		}
-		key := ownerKey{m.ID(), role.Publisher}
-		l, known := before[key]
-		if !known || own.reaches(l.target) {
-			l.target, l.since = leader, now
-		}
-		if !known || own != l.own {
-			l.own, l.changed = own, now
-		}
-		w.lags[key] = l
-		// An owner that is new, or has lost its disk, has only just fallen behind, but lacks content that is not new. One that
-		// cannot reach the publisher gets no time either, because it would never catch up if the leading owner failed.
-		if now.Sub(l.since) >= behindAfter || !own.reaches(leads[role.Publisher].older) || role.Obstacles.Unreachable {
-			busy := role.Pending > 0 && role.LastError == "" || now.Sub(l.changed) < behindAfter
-			behind = append(behind, laggard{
-				publisher: role.Publisher, indexer: m.ID(), host: m.Host(),
-				has: own.height + own.above, of: leader.height + leader.above, stuck: !busy,
-			})
-		}
-	})
-	slices.SortStableFunc(behind, func(a, b laggard) int { return cmp.Compare(a.publisher, b.publisher) })
-	return behind
 }

@@ -7,11 +7,14 @@ import (
 	"time"
 
 	"github.com/libp2p/go-libp2p/core/peer"
+
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/assigner/internal/control"
 	"github.com/signpost-index/signpost/assigner/internal/events"
 	"github.com/signpost-index/signpost/assigner/internal/intents"
 	"github.com/signpost-index/signpost/assigner/internal/pool"
+	"github.com/signpost-index/signpost/assigner/internal/roletest"
+	"github.com/signpost-index/signpost/internal/content/segment"
 )
 
 // TestSurvivalNeedsReportsThatFrontendsRelyOn checks when the assigner reports that the pool would survive the loss of an indexer. Each
@@ -19,7 +22,7 @@ import (
 func TestSurvivalNeedsReportsThatFrontendsRelyOn(t *testing.T) {
 	owner := func() pool.Seen {
 		facts := &pool.Facts{Node: admin.NodeStatus{Replicas: 2}}
-		facts.SetRoles([]admin.PublisherRole{{Publisher: "p", Role: admin.RoleOwner, Ranges: []admin.Range{{}}, Mark: "5", Height: 5}})
+		facts.SetRoles([]admin.PublisherRole{roletest.Owner("p", 5)})
 		return pool.Seen{Facts: facts, Up: true}
 	}
 	for want, change := range map[string]func(*pool.Facts){
@@ -47,43 +50,37 @@ func TestSurvivalOfAnEmptyPoolNeedsTwoIndexers(t *testing.T) {
 	}
 }
 
-// TestLagWatchDoesNotCountUpperBounds covers an owner that reports only an upper bound of its progress (Unsure). Frontends do not rely
-// on such a report, so the owner must not count as a replica.
-func TestLagWatchDoesNotCountUpperBounds(t *testing.T) {
-	owner := func(id peer.ID, unsure bool) pool.Seen {
-		facts := &pool.Facts{ID: id}
-		facts.SetRoles([]admin.PublisherRole{{Publisher: "p", Role: admin.RoleOwner, Mark: "second", Height: 2, Above: 3, Unsure: unsure}})
-		return pool.Seen{Facts: facts, Up: true}
-	}
-	for _, tc := range []struct {
-		members []pool.Seen
-		want    int
-	}{
-		{[]pool.Seen{owner("a", false), owner("b", false)}, 0},
-		{[]pool.Seen{owner("a", false), owner("b", true)}, 1},
-		{[]pool.Seen{owner("b", true)}, 0},
+func TestSurvivalNeedsKnownContent(t *testing.T) {
+	for name, change := range map[string]func(*admin.PublisherRole){
+		"an unreadable log": func(r *admin.PublisherRole) { r.Unsure = true },
+		"no log":            func(r *admin.PublisherRole) { r.Log = nil },
 	} {
-		var w lagWatch
-		now := time.Now()
-		w.update(tc.members, now)
-		if got := w.update(tc.members, now.Add(behindAfter)); len(got) != tc.want {
-			t.Errorf("got the laggards %v among %d owners, want %d", got, len(tc.members), tc.want)
+		members := []pool.Seen{has("a", "p"), has("b", "p")}
+		members[0].Facts.Node.Replicas, members[1].Facts.Node.Replicas = 2, 2
+		change(members[1].Facts.Roles[0])
+		if got := judgeSurvival(members, 2, intents.Requests{}, true, nil); got.survives {
+			t.Errorf("a member with %s: got %q, want a risk", name, got.text)
 		}
 	}
 }
 
-func TestLagWatchToleratesLagOnlyIfThePublisherIsReachable(t *testing.T) {
-	for unreachable, want := range map[bool]int{false: 0, true: 1} {
-		owner := func(id peer.ID, mark string, height uint64) pool.Seen {
-			role := admin.PublisherRole{Publisher: "p", Role: admin.RoleOwner, Mark: mark, Height: height}
-			role.Obstacles.Unreachable = unreachable
-			facts := &pool.Facts{ID: id}
-			facts.SetRoles([]admin.PublisherRole{role})
-			return pool.Seen{Facts: facts, Up: true}
-		}
-		var w lagWatch
-		if got := w.update([]pool.Seen{owner("a", "third", 3), owner("b", "second", 2)}, time.Now()); len(got) != want {
-			t.Errorf("unreachable is %v: got the laggards %v, want %d", unreachable, got, want)
+func TestFullPoolKnowsWhetherItHasStoredAll(t *testing.T) {
+	for name, tc := range map[string]struct {
+		role    admin.Role
+		log     segment.Role
+		pending int
+		want    bool
+	}{
+		"an owner":                {admin.RoleOwner, segment.Owner, 0, true},
+		"an owner with a backlog": {admin.RoleOwner, segment.Owner, 1, false},
+		"a closed owner":          {admin.RoleHolder, segment.Owner, 0, true},
+		"a holder":                {admin.RoleHolder, segment.Holder, 0, false},
+	} {
+		m := has("a", "p")
+		r := m.Facts.Roles[0]
+		r.Role, r.Log.Role, r.Pending = tc.role, tc.log, tc.pending
+		if got := hasStoredAll([]pool.Seen{m}, "p"); got != tc.want {
+			t.Errorf("%s: got %v, want %v", name, got, tc.want)
 		}
 	}
 }

@@ -92,7 +92,7 @@ func indispensableZone(all []holdings.Replica) string {
 
 // whyNotSpread returns a clause that says what the repair of a publisher that depends on a zone is waiting for.
 func whyNotSpread(publisher peer.ID, zone string, members []pool.Seen, requests intents.Requests, rebalances bool) string {
-	if progress := backfillProgress(publisher, keepersOf(publisher, members)); progress != "" {
+	if progress := copyProgress(publisher, keepersOf(publisher, members)); progress != "" {
 		return progress
 	}
 	pins := requests.PinnedTo(publisher)

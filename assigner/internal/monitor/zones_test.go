@@ -9,21 +9,22 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/assigner/internal/intents"
 	"github.com/signpost-index/signpost/assigner/internal/pool"
+	"github.com/signpost-index/signpost/assigner/internal/roletest"
 )
 
 func TestSurvivalOfZones(t *testing.T) {
-	member := func(id peer.ID, zone string, ranges ...admin.Range) pool.Seen {
+	member := func(id peer.ID, zone string, items ...string) pool.Seen {
 		facts := &pool.Facts{ID: id, Node: admin.NodeStatus{Replicas: 2, Zone: zone}}
-		for _, r := range ranges {
-			role := admin.PublisherRole{Publisher: "p", Role: admin.RoleOwner, Ranges: []admin.Range{r}, Mark: "5", Height: 5}
-			if r.To != "" {
-				role.Role, role.Mark, role.Height = admin.RoleHolder, r.To, 3
+		for _, has := range items {
+			role := roletest.WithSegments("p", admin.RoleOwner, has)
+			if strings.HasSuffix(has, "-") {
+				role = roletest.WithSegments("p", admin.RoleHolder, has)
 			}
 			facts.SetRoles([]admin.PublisherRole{role})
 		}
 		return pool.Seen{Facts: facts, Up: true, State: pool.StateActive}
 	}
-	all, older, newer := admin.Range{}, admin.Range{To: "3"}, admin.Range{From: "3"}
+	all, older, newer := "++", "+-", "-+"
 	for _, tc := range []struct {
 		members []pool.Seen
 		want    string

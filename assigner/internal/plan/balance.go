@@ -5,8 +5,6 @@ import (
 	"slices"
 
 	"github.com/libp2p/go-libp2p/core/peer"
-
-	"github.com/signpost-index/signpost/api/admin"
 )
 
 // These constants bound the load of an indexer. Lower bounds are multiples of participant.targetLoad, and upper bounds
@@ -36,9 +34,6 @@ type participant struct {
 	loadCeiling float64
 	rates       float64
 	owned       []owned
-	// incoming holds the publishers that this plan moves to the indexer. It is used to avoid moving two replicas of one
-	// publisher to the same indexer.
-	incoming map[peer.ID]bool
 
 	// publishers is the number of publishers that the indexer owns. unmeasured counts those whose load has not been
 	// measured yet.
@@ -47,10 +42,9 @@ type participant struct {
 }
 
 type owned struct {
-	publisher     peer.ID
-	rate          float64
-	previousOwner peer.ID // the previous owner, or "" if there was no handoff
-	movable       bool
+	publisher peer.ID
+	rate      float64
+	movable   bool
 }
 
 // move transfers one publisher between two indexers.
@@ -60,18 +54,21 @@ type move struct {
 	gain     float64
 }
 
-// balance appends handoffs that move publishers from overloaded to underloaded indexers. It is greedy: it always picks
-// the move that reduces the imbalance most, which keeps the number of moves small. No stored content is transferred,
-// because the previous owner keeps what it has. Idle publishers are never moved.
-func (t *tally) balance(steps []Step) []Step {
-	if t.moves == 0 || t.v.Unread > 0 {
-		return steps
+// balance returns steps that move publishers from overloaded to underloaded indexers. It is greedy: it always picks the move that reduces
+// the imbalance most, which keeps the number of moves small. Idle publishers are never moved.
+//
+// A move only adds an owner. A later plan then finds one owner too many, and lets the most loaded of the others drop its log. That indexer
+// keeps its segments, so no stored content is transferred. chosen has the owners that are to stay, so that such an unfinished move
+// does not cause another.
+func (t *tally) balance(chosen map[peer.ID][]peer.ID) (steps []Step) {
+	if t.v.Moves == 0 || t.v.Unread > 0 {
+		return nil
 	}
-	participants := t.participants()
+	participants := t.participants(chosen)
 	if len(participants) < 2 {
-		return steps
+		return nil
 	}
-	if t.zoned {
+	if t.hasZones() {
 		t.limitZoneShares(participants)
 	}
 	setTargetLoads(participants)
@@ -80,19 +77,15 @@ func (t *tally) balance(steps []Step) []Step {
 	// the other indexers.
 	participants = slices.DeleteFunc(participants, func(s *participant) bool { return !s.isCandidate() })
 	if !slices.ContainsFunc(participants, (*participant).needsBalancing) {
-		return steps
+		return nil
 	}
 	for _, s := range participants {
 		for n := range s.owned {
 			s.owned[n].movable = t.movable(s.owned[n].publisher, s.entry)
 		}
 	}
-	for made := 0; made != t.moves; made++ {
-		m := t.bestMove(participants, false)
-		if m.to == nil {
-			// Allow a publisher to return to its previous owner only if no other move helps.
-			m = t.bestMove(participants, true)
-		}
+	for len(steps) != t.v.Moves {
+		m := t.bestMove(participants)
 		if m.to == nil {
 			break
 		}
@@ -100,17 +93,15 @@ func (t *tally) balance(steps []Step) []Step {
 		m.from.owned = slices.Delete(m.from.owned, m.n, m.n+1)
 		m.from.rates -= o.rate
 		m.to.rates += o.rate
-		m.to.incoming[o.publisher] = true
-		t.moved[o.publisher] = true
-		steps = append(steps, Step{Kind: Handoff, Publisher: o.publisher, Indexer: m.to.ID, From: m.from.ID, Why: ReasonBalance})
+		t.busy[o.publisher] = true // the plan does not show where its owners will be
+		steps = append(steps, Step{Kind: Assign, Publisher: o.publisher, Indexer: m.to.ID, Why: ReasonBalance})
 	}
 	return steps
 }
 
 // bestMove returns the move that reduces the imbalance most. It considers only moves to the most underloaded indexer,
-// and moves from the most overloaded indexer. If allowReturn is true, a publisher may return to its previous owner. If
-// no move helps, best.to is nil.
-func (t *tally) bestMove(participants []*participant, allowReturn bool) (best move) {
+// and moves from the most overloaded indexer. If no move helps, best.to is nil.
+func (t *tally) bestMove(participants []*participant) (best move) {
 	best.gain = 1 // a smaller gain is a rounding error
 	leastLoaded, mostLoaded := participants[0], participants[0]
 	for _, s := range participants {
@@ -122,15 +113,15 @@ func (t *tally) bestMove(participants []*participant, allowReturn bool) (best mo
 		}
 	}
 	for _, s := range participants {
-		t.improve(&best, s, leastLoaded, allowReturn)
-		t.improve(&best, mostLoaded, s, allowReturn)
+		t.improve(&best, s, leastLoaded)
+		t.improve(&best, mostLoaded, s)
 	}
 	return best
 }
 
 // improve evaluates moving each publisher from source to dest. If one of these moves reduces the imbalance more than
 // *best does, it replaces *best.
-func (t *tally) improve(best *move, source, dest *participant, allowReturn bool) {
+func (t *tally) improve(best *move, source, dest *participant) {
 	if source == dest {
 		return
 	}
@@ -142,8 +133,7 @@ func (t *tally) improve(best *move, source, dest *participant, allowReturn bool)
 			return
 		}
 		gain := now - source.imbalance(-o.rate) - dest.imbalance(o.rate)
-		isForbiddenReturn := !allowReturn && o.previousOwner == dest.ID
-		if gain > best.gain && !isForbiddenReturn && t.mayMove(o, source, dest) {
+		if gain > best.gain && t.mayMove(o, source, dest) {
 			*best = move{source, dest, n, gain}
 		}
 	}
@@ -151,10 +141,11 @@ func (t *tally) improve(best *move, source, dest *participant, allowReturn bool)
 
 // mayMove reports whether dest can take a publisher over from source.
 func (t *tally) mayMove(o owned, source, dest *participant) bool {
-	if !o.movable || dest.Plain || dest.isForeign || dest.incoming[o.publisher] {
+	if !o.movable || dest.isForeign || t.busy[o.publisher] {
 		return false
 	}
-	return t.canAccept(dest.entry, o.publisher) && t.staysSpread(o.publisher, source.entry, dest.entry)
+	p, from, to := o.publisher, source.entry, dest.entry
+	return t.canAccept(to, p) && t.staysSpread(p, from, to) && t.wouldLeave(p, from, to)
 }
 
 // imbalance returns how far the indexer's load would be outside its bounds if the load changed by delta. A load outside
@@ -169,16 +160,16 @@ func (s *participant) imbalance(delta float64) float64 {
 }
 
 // participants returns the indexers that take part in balancing, each with its publishers in descending order of load.
-func (t *tally) participants() []*participant {
+func (t *tally) participants(chosen map[peer.ID][]peer.ID) []*participant {
 	var participants []*participant
 	by := make(map[*entry]*participant)
 	for _, e := range t.indexers {
 		if e.isActive() && !e.NoNew && !e.Standby {
-			by[e] = &participant{entry: e, incoming: make(map[peer.ID]bool)}
+			by[e] = &participant{entry: e}
 			participants = append(participants, by[e])
 		}
 	}
-	for p, cs := range t.placements {
+	for p, cs := range t.keepers {
 		if t.isStale(p) {
 			continue
 		}
@@ -186,7 +177,8 @@ func (t *tally) participants() []*participant {
 		rate := float64(units(r))
 		for _, c := range cs {
 			s := by[c.on]
-			if s == nil || !t.owns(c) {
+			isLeaving := !c.on.isForeign && chosen[p] != nil && !slices.Contains(chosen[p], c.on.ID)
+			if s == nil || !t.owns(c) || isLeaving {
 				continue
 			}
 			s.publishers++
@@ -194,7 +186,7 @@ func (t *tally) participants() []*participant {
 				s.unmeasured++
 			}
 			if rate > 0 {
-				s.owned = append(s.owned, owned{publisher: p, rate: rate, previousOwner: c.Continued})
+				s.owned = append(s.owned, owned{publisher: p, rate: rate})
 				s.rates += rate
 				if weight >= reliablyMeasured {
 					s.reliableRates += rate
@@ -256,34 +248,16 @@ func (s *participant) needsBalancing() bool {
 	return s.rates > highTrigger*s.loadCeiling || s.rates < lowTrigger*s.targetLoad
 }
 
-// movable reports whether the given indexer can hand off publisher p to balance load. It returns false if p needs any
-// other step.
+// movable reports whether publisher p may move away from an indexer to balance load. It returns false if p needs any other step.
 func (t *tally) movable(p peer.ID, from *entry) bool {
-	cannotHandOff := from.Plain || from.refused[p] || t.count(p, func(c placement) bool { return c.on.isForeign }) > 0
-	if cannotHandOff || t.isExempt(p) || t.isStale(p) {
+	if from.refused[p] || t.isExempt(p) || t.isStale(p) {
 		return false
 	}
-	owners := 0
-	for _, c := range t.placements[p] {
-		if c.denied || c.blocked {
-			// The policy excludes the publisher, so the publisher causes no load, and moving it would not help.
+	for _, c := range t.keepers[p] {
+		// An excluded publisher causes no load, so moving it would not help.
+		if c.on.isForeign || c.Excluded || c.IsOwner && (!c.on.Reachable || !t.owns(c)) {
 			return false
-		}
-		isAbsentOwner := c.Role == admin.RoleOwner && (!c.on.Reachable || c.on.Lost)
-		if isAbsentOwner || c.on == from && c.Filling {
-			return false
-		}
-		if c.on == from && c.beyondGap != "" && t.fillsRanges(p) {
-			// This owner has applied ads beyond a gap in the chain. After a move, the next owner would start at the checkpoint, and store
-			// the content of those ads a second time.
-			return false
-		}
-		if t.owns(c) {
-			owners++
 		}
 	}
-	if t.v.Segments {
-		return owners == t.Replicas(p) && t.count(p, func(c placement) bool { return c.Role == admin.RoleOwner }) == owners
-	}
-	return owners <= t.desiredReplicas(p) && !t.lacksReplicas(p, min(t.desiredReplicas(p), owners))
+	return t.count(p, t.owns) == t.Replicas(p)
 }

@@ -2,16 +2,14 @@ package plan
 
 import (
 	"testing"
-
-	"github.com/signpost-index/signpost/internal/cluster/roleops"
 )
 
 func TestPublisherIsForgottenOnlyIfAllItsIndexersAgree(t *testing.T) {
-	voting := func(id, role, vote string) Indexer {
-		return but(ours(id, role), func(ix *Indexer) { ix.Held[0].expiry = vote })
+	voting := func(id, role string, vote Vote) Indexer {
+		return but(ours(id, role), func(ix *Indexer) { ix.Held[0].Vote = vote })
 	}
-	holder := voting("A", "p:-4", roleops.ExpiryDue)
-	owner := voting("B", "p:4", roleops.ExpiryDue)
+	holder := voting("A", "p.+-", VoteDue)
+	owner := voting("B", "p:-+", VoteDue)
 	for _, test := range []struct {
 		name string
 		view View
@@ -19,16 +17,16 @@ func TestPublisherIsForgottenOnlyIfAllItsIndexersAgree(t *testing.T) {
 	}{
 		{"all agree", View{Indexers: []Indexer{holder, owner}}, "p!A"},
 		{"the last one follows", View{Indexers: []Indexer{ours("A", ""), owner}}, "p!B"},
-		{"an indexer without content goes first", View{Indexers: []Indexer{holder, voting("B", "p:4", roleops.ExpiryEmpty)}}, "p!B"},
+		{"an indexer without content goes first", View{Indexers: []Indexer{holder, voting("B", "p:-+", VoteEmpty)}}, "p!B"},
 		{"an indexer without the publisher is down", View{Indexers: []Indexer{holder, owner, down(ours("C", ""))}}, "p!A"},
-		{"one objects", View{Indexers: []Indexer{holder, voting("B", "p:4", "")}}, ""},
+		{"one objects", View{Indexers: []Indexer{holder, voting("B", "p:-+", VoteKeep)}}, ""},
 		{"one runs storetheindex", View{Indexers: []Indexer{holder, active("B", "p")}}, ""},
 		{"one is down", View{Indexers: []Indexer{holder, down(owner)}}, ""},
 		{"one has never been read", View{Indexers: []Indexer{holder, owner}, Unread: 1}, ""},
-		{"none has measured the silence", View{Indexers: []Indexer{voting("A", "p", roleops.ExpiryEmpty)}}, ""},
+		{"none has measured the silence", View{Indexers: []Indexer{voting("A", "p", VoteEmpty)}}, ""},
 	} {
 		var forgets []Step
-		for _, s := range Plan(test.view) {
+		for _, s := range Decide(test.view).Steps {
 			if s.Why == ReasonExpired {
 				forgets = append(forgets, s)
 			}

@@ -1,6 +1,6 @@
 package plan
 
-// This file plans for the foreign members of a pool that has segments: storetheindex daemons, and indexers without the pool's index secret.
+// This file plans for the foreign members of a pool: storetheindex daemons, and indexers without the pool's index secret.
 // They cannot copy, so package placement never sees them, and each reads its chains itself, as under storetheindex's assigner:
 //
 //  1. A foreign owner counts as one of a publisher's owners, but never displaces a member that copies.
@@ -13,17 +13,26 @@ import (
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
-	"github.com/signpost-index/signpost/api/admin"
-	"github.com/signpost-index/signpost/internal/cluster/roleops"
 	"github.com/signpost-index/signpost/internal/content/segment"
-	place "github.com/signpost-index/signpost/internal/replicas/placement"
+	"github.com/signpost-index/signpost/internal/replicas/placement"
 )
+
+// ChainProgress is how far an indexer has read a publisher's chain. It is the only evidence of what a foreign member has.
+type ChainProgress struct {
+	Continued peer.ID // the owner from whose checkpoint the indexer has started, if any
+	Mark      string  // the checkpoint: the newest ad such that it and all older ads are processed
+	Height    uint64  // the number of ads up to and including Mark
+	Pending   int     // the number of ads that the indexer knows of but has not applied
+	IsEmpty   bool    // the indexer is known to have neither ads nor content
+	IsCurrent bool    // the indexer knows at least one ad, and has applied every known ad
+	IsStalled bool    // it cannot reach the publisher
+}
 
 // markForeign sets entry.isForeign. The pool's index secret is the one that most members have.
 func (t *tally) markForeign() {
 	members, common := make(map[string]int), ""
 	for _, e := range t.indexers {
-		if e.SecretID == "" || e.SecretID == roleops.NoSecret {
+		if e.SecretID == "" {
 			continue
 		}
 		if members[e.SecretID]++; members[e.SecretID] > members[common] {
@@ -31,7 +40,7 @@ func (t *tally) markForeign() {
 		}
 	}
 	for _, e := range t.indexers {
-		e.isForeign = t.v.Segments && (e.Plain || e.SecretID != "" && e.SecretID != common)
+		e.isForeign = e.Plain || e.HasNoSecret || e.SecretID != "" && e.SecretID != common
 		t.hasForeign = t.hasForeign || e.isForeign
 	}
 }
@@ -46,26 +55,26 @@ func (t *tally) planForeign(publishers []peer.ID) (steps []Step, copied []peer.I
 	var undo []func()
 	for _, p := range publishers {
 		wanted := t.wantedOwners(p)
-		others := t.count(p, func(c placement) bool { return !c.on.isForeign && t.owns(c) })
-		foreign := t.count(p, func(c placement) bool { return c.on.isForeign && t.owns(c) && t.hasPredecessors(c) })
+		others := t.count(p, func(c keeper) bool { return !c.on.isForeign && t.owns(c) })
+		foreign := t.count(p, func(c keeper) bool { return c.on.isForeign && t.owns(c) && t.hasPredecessors(c) })
 		var chosen []*entry
 		for others+foreign < wanted && (t.v.Unread == 0 || t.mustReplaceOwner(p)) {
 			e := t.chooseOwner(p, chosen)
-			if e == nil {
+			if e == nil || e.Plain && t.v.Unread > 0 { // storetheindex would stay an owner if it turned out to be surplus
 				break
 			}
 			chosen = append(chosen, e)
 			t.Assign(e.ID, p)
 			if e.isForeign {
 				foreign++
-				steps = append(steps, t.giveToForeign(p, e, steps))
+				steps = t.giveToForeign(p, e, steps)
 			} else {
 				others++
 				undo = append(undo, func() { t.addLoad(e, -t.loadOf(p), -1) }) // package placement makes the actual choice
 			}
 		}
 		t.foreignOwners[p] = min(foreign, max(wanted-others, 0))
-		if t.foreignOwners[p] < wanted || t.count(p, func(c placement) bool { return !c.on.isForeign }) > 0 {
+		if t.foreignOwners[p] < wanted || t.count(p, func(c keeper) bool { return !c.on.isForeign }) > 0 {
 			copied = append(copied, p)
 		}
 		if len(chosen) == 0 && t.v.Unread == 0 {
@@ -80,7 +89,7 @@ func (t *tally) planForeign(publishers []peer.ID) (steps []Step, copied []peer.I
 
 // chooseOwner returns the best further owner of a publisher, or nil. It prefers a member that can copy the publisher's content.
 func (t *tally) chooseOwner(p peer.ID, chosen []*entry) (best *entry) {
-	canBeCopied := t.count(p, func(c placement) bool { return !c.on.isForeign && !c.on.Lost }) > 0
+	canBeCopied := t.count(p, func(c keeper) bool { return !c.on.isForeign && !c.on.Lost }) > 0
 	for _, e := range t.indexers {
 		if !t.canAccept(e, p) || slices.Contains(chosen, e) {
 			continue
@@ -92,30 +101,38 @@ func (t *tally) chooseOwner(p peer.ID, chosen []*entry) (best *entry) {
 	return best
 }
 
-// giveToForeign returns the step that makes a foreign member an owner. planned has the earlier steps.
-func (t *tally) giveToForeign(p peer.ID, e *entry, planned []Step) Step {
-	for _, c := range t.placements[p] {
-		isSource := c.Role == admin.RoleOwner && c.on.Frozen && c.on.Reachable && t.keeps(c) && t.hasPredecessors(c) && !c.on.spent[p]
-		isContinued := t.count(p, func(next placement) bool { return next.Continued == c.on.ID && t.keeps(next) }) > 0 ||
-			slices.ContainsFunc(planned, func(s Step) bool { return s.Publisher == p && s.From == c.on.ID })
-		if isSource && !isContinued {
-			return Step{Kind: Handoff, Publisher: p, Indexer: e.ID, From: c.on.ID, Why: ReasonFrozen}
+// giveToForeign appends the step that makes a foreign member an owner. It appends none while the owner that it should continue is down.
+func (t *tally) giveToForeign(p peer.ID, e *entry, steps []Step) []Step {
+	waits := false
+	for _, c := range t.keepers[p] {
+		isSource := c.IsOwner && c.on.Frozen && t.keeps(c) && t.hasPredecessors(c) && !c.on.spent[p]
+		isContinued := t.count(p, func(next keeper) bool { return next.Chain.Continued == c.on.ID && t.keeps(next) }) > 0 ||
+			slices.ContainsFunc(steps, func(s Step) bool { return s.Publisher == p && s.From == c.on.ID })
+		if !isSource || isContinued {
+			continue
 		}
+		if c.on.Reachable {
+			return append(steps, Step{Kind: Handoff, Publisher: p, Indexer: e.ID, From: c.on.ID, Why: ReasonFrozen})
+		}
+		waits = true
 	}
-	return Step{Kind: Assign, Publisher: p, Indexer: e.ID, Why: t.reasonToOwn(p)}
+	if waits {
+		return steps
+	}
+	return append(steps, Step{Kind: Assign, Publisher: p, Indexer: e.ID, Why: t.reasonToOwn(p)})
 }
 
 // keeps reports whether a member is expected to keep what it has of a publisher.
-func (t *tally) keeps(c placement) bool { return c.countsAsReplica() && t.allowed(c.on, c.Publisher) }
+func (t *tally) keeps(c keeper) bool { return c.countsAsReplica() && t.allowed(c.on, c.Publisher) }
 
 // hasPredecessors reports whether the pool keeps the older parts of the chain that an owner has continued, if any.
-func (t *tally) hasPredecessors(c placement) bool {
-	all := t.placements[c.Publisher]
+func (t *tally) hasPredecessors(c keeper) bool {
+	all := t.keepers[c.Publisher]
 	for range all { // the limit ends a cycle
-		if c.Continued == "" {
+		if c.Chain.Continued == "" {
 			return true
 		}
-		i := slices.IndexFunc(all, func(previous placement) bool { return previous.on.ID == c.Continued })
+		i := slices.IndexFunc(all, func(previous keeper) bool { return previous.on.ID == c.Chain.Continued })
 		if i < 0 || !t.keeps(all[i]) {
 			return false
 		}
@@ -126,7 +143,7 @@ func (t *tally) hasPredecessors(c placement) bool {
 
 // releaseReplaced returns a step that releases one member that does not have to keep a publisher, if others have read its content again.
 func (t *tally) releaseReplaced(p peer.ID) []Step {
-	for _, c := range t.placements[p] {
+	for _, c := range t.keepers[p] {
 		why := ReasonSurplus
 		switch {
 		case !c.acceptsSteps() || c.on.Lost:
@@ -146,39 +163,41 @@ func (t *tally) releaseReplaced(p peer.ID) []Step {
 }
 
 // countReplacements returns the number of replicas that have read the whole chain independently of a member, and have its content.
-func (t *tally) countReplacements(old placement) (n int) {
+func (t *tally) countReplacements(old keeper) (n int) {
 	var copying []segment.Report
 	hasReader := false
-	for _, c := range t.placements[old.Publisher] {
+	for _, c := range t.keepers[old.Publisher] {
 		switch {
 		case c.on == old.on || !t.keeps(c) || !c.on.Reachable || c.on.Damaged:
 		case c.on.isForeign:
-			if t.hasReadAsFar(c, old) && (old.on.Plain || !c.on.Plain && c.report().Bytes() >= old.report().Bytes()) {
+			if t.hasReadAsFar(c, old) && (old.on.Plain || !c.on.Plain && c.Log.Bytes() >= old.Log.Bytes()) {
 				n++
 			}
 		case old.on.isForeign:
-			copying = append(copying, c.report())
+			copying = append(copying, c.Log)
 			hasReader = hasReader || t.hasReadAsFar(c, old)
 		}
 	}
-	if hasReader && distinctBytes(copying) >= old.report().Bytes() {
-		n += place.Redundancy(copying, nil, len(copying))
+	if hasReader && distinctBytes(copying) >= old.Log.Bytes() {
+		n += placement.Redundancy(copying, nil, len(copying))
 	}
 	return n
 }
 
 // hasReadAsFar reports whether an owner has applied a chain from its start up to another member's checkpoint. The caller also compares
 // their sizes, because the publisher may no longer serve everything that the other member has.
-func (t *tally) hasReadAsFar(c, old placement) bool {
+func (t *tally) hasReadAsFar(c, old keeper) bool {
 	switch {
-	case !t.owns(c) || !c.Current || c.Continued != "" || old.report().IsUnnamed:
+	case old.Chain.IsEmpty:
+		return t.owns(c)
+	case !t.owns(c) || !c.Chain.IsCurrent || c.Chain.Continued != "" || old.Log.IsUnnamed:
 		return false
-	case c.Mark == old.Mark:
+	case c.Chain.Mark == old.Chain.Mark:
 		return true
 	case old.on.Plain: // it reports no height
-		return !c.on.Plain && !c.Stalled && (old.on.Frozen || old.Pending > 0)
+		return !c.on.Plain && !c.Chain.IsStalled && (old.on.Frozen || old.Chain.Pending > 0)
 	}
-	return c.Height >= old.Height && old.log != nil
+	return c.Chain.Height >= old.Chain.Height && old.HasLog
 }
 
 // distinctBytes returns the size of one replica of the items that some members have.

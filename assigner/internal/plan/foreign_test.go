@@ -6,7 +6,6 @@ import (
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
-	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/internal/content/segment"
 )
 
@@ -22,18 +21,18 @@ func TestForeignMembers(t *testing.T) {
 	}
 	has := func(mark string, bytes uint64) func(*Indexer) {
 		return func(ix *Indexer) {
-			h := Held{Publisher: p, Role: admin.RoleOwner, Mark: mark, Current: true}
+			h := Held{Publisher: p, IsOwner: true, Chain: ChainProgress{Mark: mark, IsCurrent: true}}
 			if !ix.Plain {
 				own := segment.Holding{Applied: 1, Live: 1, Have: 1, Needs: 1, Items: 1, LiveItems: 1, Bytes: bytes}
 				id := segment.ID{Born: 1, Nonce: uint64(ix.SecretID[0])}
-				h.log = &admin.Log{Report: segment.Report{Role: segment.Owner, Segments: segment.Holdings{id: own}}}
+				h.Log, h.HasLog = segment.Report{Role: segment.Owner, Segments: segment.Holdings{id: own}}, true
 			}
 			ix.Held = []Held{h}
 		}
 	}
 	frozen := func(ix *Indexer) { ix.Frozen = true }
 	draining := func(ix *Indexer) { ix.Draining = true }
-	continuesA := func(ix *Indexer) { ix.Held[0].Continued = "a" }
+	continuesA := func(ix *Indexer) { ix.Held[0].Chain.Continued = "a" }
 	tests := map[string]struct {
 		indexers []Indexer
 		want     []Step
@@ -64,12 +63,12 @@ func TestForeignMembers(t *testing.T) {
 	}
 	for name, test := range tests {
 		t.Run(name, func(t *testing.T) {
-			d := Decide(View{Indexers: test.indexers, Wanted: []peer.ID{p}, Replication: 1, Segments: true})
+			d := Decide(View{Indexers: test.indexers, Wanted: []peer.ID{p}, Replication: 1})
 			isSame := func(got, want Step) bool {
 				return got.Kind == want.Kind && got.Indexer == want.Indexer && got.From == want.From
 			}
-			if !slices.EqualFunc(d.Steps, test.want, isSame) || len(d.Orders) > 0 && len(test.want) == 0 {
-				t.Errorf("got the steps %+v and the orders %+v, want %+v", d.Steps, d.Orders, test.want)
+			if !slices.EqualFunc(d.Steps, test.want, isSame) || len(d.Work) > 0 && len(test.want) == 0 {
+				t.Errorf("got the steps %+v and the work %+v, want %+v", d.Steps, d.Work, test.want)
 			}
 		})
 	}

@@ -4,8 +4,6 @@ import (
 	"slices"
 
 	"github.com/libp2p/go-libp2p/core/peer"
-
-	"github.com/signpost-index/signpost/api/admin"
 )
 
 // These constants define the load index. It is a weighted sum of three terms: the ingest rate of the indexer's
@@ -39,7 +37,7 @@ type scale struct{ load, lag, stored float64 }
 // weigh computes the weight, load and load index of every indexer.
 func (t *tally) weigh() {
 	var sum, activePublishers float64
-	for p := range t.placements {
+	for p := range t.keepers {
 		if l, _ := t.measuredRate(p); l > 0 {
 			sum += float64(units(l))
 			activePublishers++
@@ -52,7 +50,7 @@ func (t *tally) weigh() {
 	var room, rooms, n float64
 	for _, e := range t.indexers {
 		for _, h := range e.Held {
-			if h.Role == admin.RoleOwner {
+			if h.IsOwner {
 				e.load += t.loadOf(h.Publisher)
 				e.publishers++
 			}
@@ -106,7 +104,7 @@ func (t *tally) addLoad(e *entry, load int64, publishers int) {
 // loadOf returns the load that p adds to its owner.
 func (t *tally) loadOf(p peer.ID) int64 {
 	rate, _ := t.measuredRate(p)
-	if units(rate) == 0 && !slices.ContainsFunc(t.placements[p], func(c placement) bool { return c.Weight > minMeasured }) {
+	if units(rate) == 0 && !slices.ContainsFunc(t.keepers[p], func(c keeper) bool { return c.Weight > minMeasured }) {
 		return int64(t.mean)
 	}
 	return max(units(rate), int64(t.mean*idleShare))
@@ -122,10 +120,10 @@ const (
 )
 
 // measuredRate returns the rate at which one owner ingests publisher p, and the total weight of the measurements. The
-// rate is the weighted mean over all recent owners, so a handoff or a restart does not change it.
+// rate is the weighted mean over all recent owners, so a move or a restart does not change it.
 func (t *tally) measuredRate(p peer.ID) (rate, weight float64) {
 	var sum float64
-	for _, c := range t.placements[p] {
+	for _, c := range t.keepers[p] {
 		sum += c.Load * c.Weight
 		weight += c.Weight
 	}

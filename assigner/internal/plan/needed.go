@@ -6,15 +6,14 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/internal/content/segment"
-	place "github.com/signpost-index/signpost/internal/replicas/placement"
+	"github.com/signpost-index/signpost/internal/replicas/placement"
 )
 
-// This file says whether a pool that has segments can do without an indexer.
-
-// needingSegments implements Needing. A publisher needs an indexer if its owners, or the replicas of any segment, would be too few without
-// it. For a draining indexer, one other replica is enough, so that a pool can shrink to fewer machines than replicas. Another indexer's
-// promise counts only while that one works.
-func (t *tally) needingSegments(indexer peer.ID) []peer.ID {
+// Needing returns the publishers whose owners, or the replicas of any segment, would be too few without an indexer. If there are any, it
+// must be drained before it leaves the pool. For a draining indexer, one other replica is enough, so that a pool can shrink to fewer
+// machines than replicas. Another indexer's promise counts only while that one works.
+func Needing(v View, indexer peer.ID) []peer.ID {
+	t := newTally(v)
 	var needing []peer.ID
 	for _, e := range t.indexers {
 		for n := 0; e.ID == indexer && e.isForeign && !e.Lost && n < len(e.Held); n++ {
@@ -22,7 +21,7 @@ func (t *tally) needingSegments(indexer peer.ID) []peer.ID {
 		}
 	}
 	pool := t.pool()
-	i := slices.IndexFunc(pool.Members, func(m place.Member) bool { return m.ID == indexer })
+	i := slices.IndexFunc(pool.Members, func(m placement.Member) bool { return m.ID == indexer })
 	if i < 0 { // it is foreign, or has been given up as lost
 		slices.Sort(needing)
 		return needing
@@ -32,7 +31,7 @@ func (t *tally) needingSegments(indexer peer.ID) []peer.ID {
 	for p, own := range reports {
 		quorum := pool.Quorum(p)
 		if isDraining || len(own.Segments) == 0 { // if nothing has been read yet, somebody must still keep trying
-			quorum = place.Quorum{Members: 1, Zones: 1}
+			quorum = placement.Quorum{Members: 1, Zones: 1}
 		}
 		if isNeeded(pool, quorum, indexer, p, own) {
 			needing = append(needing, p)
@@ -43,7 +42,7 @@ func (t *tally) needingSegments(indexer peer.ID) []peer.ID {
 }
 
 // isNeeded reports whether the other members would refuse to let an indexer drop all that it has of a publisher.
-func isNeeded(others *place.Pool, quorum place.Quorum, indexer, p peer.ID, own segment.Report) bool {
+func isNeeded(others *placement.Pool, quorum placement.Quorum, indexer, p peer.ID, own segment.Report) bool {
 	withdrawn := segment.Report{Role: own.Role, Segments: make(map[segment.ID]segment.Holding, len(own.Segments))}
 	if own.Role == segment.Owner {
 		withdrawn.Role = segment.LeavingOwner

@@ -5,64 +5,49 @@ import (
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
-	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/internal/content/segment"
 )
 
 // withSegment returns an indexer that has applied the 10 entries of the only segment of a publisher, and has that many of its items.
 func withSegment(id peer.ID, role segment.Role, items uint32) Indexer {
 	holding := segment.Holding{Applied: 10, Have: items, Needs: items, Items: items, Bytes: 100 * uint64(items)}
-	reported := admin.PublisherRole{Publisher: "p", Role: admin.RoleHolder, Mark: "head", Height: 10}
-	if role == segment.Owner {
-		reported.Role, holding.Live = admin.RoleOwner, 10
+	h := Held{Publisher: "p", IsOwner: role == segment.Owner, HasLog: true}
+	if h.IsOwner {
+		holding.Live = 10
 	}
-	reported.Log = &admin.Log{Report: segment.Report{Role: role, Segments: map[segment.ID]segment.Holding{{Born: 1}: holding}}}
-	return Indexer{ID: id, Reachable: true, SegmentRoom: -1, Held: []Held{HeldOf(&reported, false)}}
+	h.Log = segment.Report{Role: role, Segments: segment.Holdings{{Born: 1}: holding}}
+	return Indexer{ID: id, Reachable: true, SegmentRoom: -1, Held: []Held{h}}
 }
 
-func TestIndexerWithSegmentsIsNeeded(t *testing.T) {
+func TestIndexerIsNeeded(t *testing.T) {
 	owner := func(id peer.ID, items uint32) Indexer { return withSegment(id, segment.Owner, items) }
 	holder := withSegment("a", segment.Holder, 10)
 	draining := owner("a", 10)
 	draining.Draining = true
 	for _, test := range []struct {
-		name                    string
-		indexers                []Indexer
-		toRemove, duringRestart bool
+		name     string
+		indexers []Indexer
+		isNeeded bool
 	}{
-		{"one of two replicas", []Indexer{owner("a", 10), owner("b", 10)}, true, false},
-		{"the only complete replica", []Indexer{owner("a", 10), owner("b", 4), owner("c", 0)}, true, true},
-		{"a draining one of two replicas", []Indexer{draining, owner("b", 10)}, false, false},
-		{"a draining complete replica", []Indexer{draining, owner("b", 4)}, true, true},
-		{"the only holder", []Indexer{holder, owner("b", 0), owner("c", 0)}, true, true},
-		{"a surplus holder", []Indexer{holder, owner("b", 10), owner("c", 10)}, false, false},
-		{"a surplus owner", []Indexer{owner("a", 10), owner("b", 10), owner("c", 10)}, false, false},
+		{"one of two replicas", []Indexer{owner("a", 10), owner("b", 10)}, true},
+		{"the only complete replica", []Indexer{owner("a", 10), owner("b", 4), owner("c", 0)}, true},
+		{"a draining one of two replicas", []Indexer{draining, owner("b", 10)}, false},
+		{"a draining complete replica", []Indexer{draining, owner("b", 4)}, true},
+		{"the only holder", []Indexer{holder, owner("b", 0), owner("c", 0)}, true},
+		{"a surplus holder", []Indexer{holder, owner("b", 10), owner("c", 10)}, false},
+		{"a surplus owner", []Indexer{owner("a", 10), owner("b", 10), owner("c", 10)}, false},
 	} {
-		v := View{Indexers: test.indexers, Replication: 2, Segments: true}
-		if got := Needing(v, "a"); len(got) > 0 != test.toRemove {
-			t.Errorf("removing %s: got %q, want a refusal: %t", test.name, got, test.toRemove)
+		v := View{Indexers: test.indexers, Replication: 2}
+		if got := Needing(v, "a"); len(got) > 0 != test.isNeeded {
+			t.Errorf("removing %s: got %q, want a refusal: %t", test.name, got, test.isNeeded)
 		}
-		if got := RestartWait(v, "a", 1, 64); got.Publishers > 0 != test.duringRestart {
-			t.Errorf("restarting %s: got %+v, want a wait: %t", test.name, got, test.duringRestart)
-		}
-	}
-}
-
-func TestWorkloadOfADrain(t *testing.T) {
-	draining := withSegment("a", segment.Owner, 10)
-	draining.Draining = true
-	v := View{Indexers: []Indexer{draining, withSegment("b", segment.Owner, 4)}, Replication: 1, Segments: true}
-	got := Decide(v).Workload
-	want := admin.Transfer{Kind: admin.TransferCopy, Indexer: "b", From: "a", Publishers: 1, Publisher: "p", Segments: 1, Bytes: 600}
-	if len(got.Transfers) == 0 || got.Transfers[0] != want || got.Drains["a"].Bytes != 1000 {
-		t.Errorf("got %#v, want the copy %#v and a drain of 1000 bytes", got, want)
 	}
 }
 
 func TestPinnedContentAsksForNoMachine(t *testing.T) {
 	pinned := withSegment("a", segment.Owner, 10)
 	pinned.Draining, pinned.Presets = true, []peer.ID{"p"}
-	v := View{Indexers: []Indexer{pinned, {ID: "b", Reachable: true, SegmentRoom: -1}}, Bound: []peer.ID{"p"}, Replication: 1, Segments: true}
+	v := View{Indexers: []Indexer{pinned, {ID: "b", Reachable: true, SegmentRoom: -1}}, Bound: []peer.ID{"p"}, Replication: 1}
 	if d := Decide(v); d.Unfilled.Publishers > 0 || d.Unfilled.Bytes > 0 || d.Stuck["a"] != 1 {
 		t.Errorf("got %+v without room and the stuck drains %v, want only a stuck drain", d.Unfilled, d.Stuck)
 	}
@@ -71,7 +56,7 @@ func TestPinnedContentAsksForNoMachine(t *testing.T) {
 func TestForeignIndexerIsNeeded(t *testing.T) {
 	indexers := []Indexer{withSegment("a", segment.Owner, 10), withSegment("b", segment.Owner, 10), withSegment("c", segment.Owner, 10)}
 	indexers[0].SecretID, indexers[1].SecretID, indexers[2].SecretID = "other", "common", "common"
-	if got := Needing(View{Indexers: indexers, Replication: 2, Segments: true}, "a"); len(got) != 1 {
+	if got := Needing(View{Indexers: indexers, Replication: 2}, "a"); len(got) != 1 {
 		t.Errorf("got %q, want its publisher", got)
 	}
 }

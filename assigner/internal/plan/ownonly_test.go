@@ -18,7 +18,7 @@ func TestFullIndexerGetsOnlyOwnPublishers(t *testing.T) {
 		owners := make(map[string]int)
 		v := View{Indexers: indexers, Replication: 2, Wanted: []peer.ID{"own", "public"}}
 		v.Own = map[peer.ID]bool{"own": true}
-		for _, s := range Plan(v) {
+		for _, s := range Decide(v).Steps {
 			owners[string(s.Publisher)]++
 		}
 		if got := fmt.Sprint(owners); got != want {

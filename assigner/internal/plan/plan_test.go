@@ -1,7 +1,6 @@
 package plan
 
 import (
-	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -9,7 +8,8 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/libp2p/go-libp2p/core/peer"
 
-	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/internal/content/segment"
+	"github.com/signpost-index/signpost/internal/replicas/placement"
 )
 
 // ids returns a peer ID for each word. The words are the raw bytes of the IDs, so the IDs sort like the words.
@@ -27,7 +27,7 @@ func holding(words string) []Held {
 	var out []Held
 	for w := range strings.FieldsSeq(words) {
 		publisher, frozen, _ := strings.Cut(w, "<")
-		out = append(out, Held{Publisher: peer.ID(publisher), Continued: peer.ID(frozen), Role: admin.RoleOwner})
+		out = append(out, Held{Publisher: peer.ID(publisher), IsOwner: true, Chain: ChainProgress{Continued: peer.ID(frozen)}})
 	}
 	return out
 }
@@ -53,29 +53,64 @@ func but(ix Indexer, change func(*Indexer)) Indexer {
 	return ix
 }
 
-// ours returns a Signpost indexer. Each word of roles describes what the indexer has of one publisher p. A holder is a former owner,
-// which stores part of the chain but ingests no new ads. The words have these forms:
-//   - "p": owner of p's complete chain
-//   - "p:2": owner of the ads after ad 2
-//   - "p:-4": holder of the ads up to ad 4
-//   - "p:2-4": holder of the ads after ad 2, up to ad 4
+// ours returns a Signpost indexer. Each word of roles describes what the indexer has of one publisher p, whose chain has two segments:
+//   - "p": an owner with both
+//   - "p:-+": an owner with only the second
+//   - "p.+-": a holder with only the first
 func ours(id, roles string) Indexer {
-	ix := Indexer{ID: peer.ID(id), Reachable: true, Room: -1}
+	ix := Indexer{ID: peer.ID(id), Reachable: true, Room: -1, SegmentRoom: -1}
 	for w := range strings.FieldsSeq(roles) {
-		publisher, span, _ := strings.Cut(w, ":")
-		from, to, ends := strings.Cut(span, "-")
-		h := Held{Publisher: peer.ID(publisher), Role: admin.RoleOwner, Ranges: []admin.Range{{From: from, To: to}}, Height: 5, Load: 1, Weight: 1}
-		if ends {
-			h.Role, h.Height = admin.RoleHolder, 4
+		h, items := Held{Publisher: peer.ID(w), IsOwner: !strings.Contains(w, "."), HasLog: true, Load: 1, Weight: 1}, "++"
+		if i := strings.IndexAny(w, ":."); i >= 0 {
+			h.Publisher, items = peer.ID(w[:i]), w[i+1:]
+		}
+		h.Log.Segments = make(segment.Holdings)
+		for n, item := range items {
+			h.Log.Segments[segment.ID{Born: segment.Time(n + 1)}] = holdingOf(item == '+')
+		}
+		if h.IsOwner {
+			h.Log.Role = segment.Owner
 		}
 		ix.Held = append(ix.Held, h)
 	}
 	return ix
 }
 
-// text formats steps as "p>A" (assign), "p>A<F" (handoff), "p-A" (close), "p^A" (backfill) and "p!A" (release).
+// holdingOf returns what an indexer has of a segment with one item.
+func holdingOf(hasItem bool) segment.Holding {
+	if !hasItem {
+		return segment.Holding{Applied: 1, Live: 1, LiveItems: 1}
+	}
+	return segment.Holding{Applied: 1, Live: 1, LiveItems: 1, Have: 1, Needs: 1, Items: 1, Bytes: 100}
+}
+
+// loaded returns an indexer that owns one publisher for each load. Their names are its ID followed by "a", "b" and so on.
+func loaded(id string, loads ...float64) Indexer {
+	ix := ours(id, "")
+	for n, load := range loads {
+		h := ours(id, id+string(rune('a'+n))).Held[0]
+		h.Load = load
+		ix.Held = append(ix.Held, h)
+	}
+	return ix
+}
+
+// describe formats the steps of a plan, followed by its work: "p-A" (drop the log), "p+A" (copy segments) and "p/A" (drop segments).
+func describe(v View) string {
+	d := Decide(v)
+	words := strings.Fields(text(d.Steps))
+	signs := map[placement.Verb]string{placement.Disown: "-", placement.Copy: "+", placement.Drop: "/"}
+	for _, s := range d.Work {
+		if w := string(s.Publisher) + signs[s.Verb] + string(s.Member); !d.IsOnHold && !slices.Contains(words, w) {
+			words = append(words, w)
+		}
+	}
+	return strings.Join(words, " ")
+}
+
+// text formats steps as "p>A" (assign), "p>A<F" (handoff) and "p!A" (release).
 func text(steps []Step) string {
-	signs := map[Kind]string{Assign: ">", Handoff: ">", Close: "-", Backfill: "^", Release: "!"}
+	signs := map[Kind]string{Assign: ">", Handoff: ">", Release: "!"}
 	var words []string
 	for _, s := range steps {
 		w := string(s.Publisher) + signs[s.Kind] + string(s.Indexer)
@@ -94,11 +129,10 @@ func TestPlan(t *testing.T) {
 	refuses := func(p string) func(*Indexer) { return func(ix *Indexer) { ix.Refused = ids(p) } }
 	spent := func(p string) func(*Indexer) { return func(ix *Indexer) { ix.Spent = ids(p) } }
 	drained := func(ix *Indexer) { ix.Draining = true }
+	empty := func(ix *Indexer) { ix.Held[0].Chain.IsEmpty = true }
 	at := func(mark string) func(*Indexer) {
-		return func(ix *Indexer) { ix.Held[0].Mark, ix.Held[0].Unsure, ix.Held[0].Current = mark, true, true }
+		return func(ix *Indexer) { ix.Held[0].Chain.Mark, ix.Held[0].Chain.IsCurrent = mark, true }
 	}
-
-	nothing := func(ix *Indexer) { ix.Held[0].Height = 0 }
 
 	tests := []struct {
 		name string
@@ -127,7 +161,7 @@ func TestPlan(t *testing.T) {
 			"p>B"},
 		{"a standby steps in when no other can",
 			View{Indexers: []Indexer{but(active("A", ""), standby), frozen("B", "q"), down(active("C", "r"))}, Wanted: ids("p")},
-			"q>A<B p>A"},
+			"p>A q>A<B"},
 		{"a preset publisher goes to its presets only",
 			View{Indexers: []Indexer{active("A", ""), but(active("B", "a b"), preset("p"))}, Wanted: ids("p q"), Bound: ids("p")},
 			"p>B q>A"},
@@ -149,27 +183,18 @@ func TestPlan(t *testing.T) {
 		{"a raised replication covers publishers known only by assignment",
 			View{Indexers: []Indexer{active("A", "p"), active("B", "")}, Replication: 2}, "p>B"},
 
-		{"a storetheindex cannot replace the lost predecessor of its predecessor",
-			View{Indexers: []Indexer{
-				down(but(ours("L", "p:-2"), func(ix *Indexer) { ix.Lost = true })),
-				but(ours("H", "p:2-4"), func(ix *Indexer) { ix.Frozen, ix.Held[0].Continued = true, "L" }),
-				active("S", "p<H"),
-				ours("N", ""),
-			}},
-			"p>N"},
-
 		{"an unread member holds up a new publisher",
 			View{Indexers: []Indexer{active("A", "")}, Wanted: ids("p"), Unread: 1}, ""},
 		{"an unread member holds up a handoff, which may be done",
 			View{Indexers: []Indexer{frozen("A", "p"), active("B", "")}, Unread: 1}, ""},
-		{"an unread member counts as one copy",
-			View{Indexers: []Indexer{active("A", "p"), active("B", ""), active("C", "")}, Replication: 3, Unread: 1}, "p>B"},
+		{"an unread member holds up further replicas",
+			View{Indexers: []Indexer{active("A", "p"), active("B", ""), active("C", "")}, Replication: 3, Unread: 1}, ""},
 
 		{"publishers of a frozen indexer are spread",
 			View{Indexers: []Indexer{frozen("F", "p q r s"), active("A", "a"), active("B", "b c")}},
 			"p>A<F q>A<F r>B<F s>A<F"},
-		{"handoffs come before assignments and count for them",
-			View{Indexers: []Indexer{frozen("F", "z"), active("A", ""), active("B", "")}, Wanted: ids("p")}, "z>A<F p>B"},
+		{"handoffs and assignments share the load",
+			View{Indexers: []Indexer{frozen("F", "z"), active("A", ""), active("B", "")}, Wanted: ids("p")}, "p>A z>B<F"},
 		{"a finished handoff is not repeated",
 			View{Indexers: []Indexer{frozen("F", "p"), active("A", "p<F"), active("B", "")}, Wanted: ids("p")}, ""},
 		{"a finished handoff whose target is down is not repeated",
@@ -191,8 +216,8 @@ func TestPlan(t *testing.T) {
 			View{Indexers: []Indexer{frozen("F", "p"), frozen("G", ""), down(active("A", ""))}, Wanted: ids("p q")}, ""},
 		{"after a handoff that came to nothing the publisher is assigned",
 			View{Indexers: []Indexer{but(frozen("F", "p"), spent("p")), active("A", "")}}, "p>A"},
-		{"a handoff respects presets",
-			View{Indexers: []Indexer{frozen("F", "p"), active("A", ""), but(active("B", "a"), preset("p"))}, Bound: ids("p")}, "p>B<F"},
+		{"a pinned owner reads the whole chain, because the other may not keep it",
+			View{Indexers: []Indexer{frozen("F", "p"), active("A", ""), but(active("B", "a"), preset("p"))}, Bound: ids("p")}, "p>B"},
 		{"a handoff passes over who refused",
 			View{Indexers: []Indexer{frozen("F", "p"), but(active("A", ""), refuses("p")), active("B", "a")}}, "p>B<F"},
 
@@ -207,97 +232,99 @@ func TestPlan(t *testing.T) {
 		{"also that of a frozen one, and the whole chain",
 			View{Indexers: []Indexer{but(but(frozen("A", "p"), at("2")), drained), but(active("B", "p<A"), at("3")), active("C", "")}}, "p>C"},
 		{"once",
-			View{Indexers: []Indexer{but(but(frozen("A", "p"), at("2")), drained), but(active("B", "p<A"), at("3")), but(ours("C", "p"), nothing)}}, ""},
+			View{Indexers: []Indexer{but(but(frozen("A", "p"), at("2")), drained), but(active("B", "p<A"), at("3")), ours("C", "p:")}}, ""},
 		{"and then the drained one is let go, and both go on",
 			View{Indexers: []Indexer{but(but(frozen("A", "p"), at("2")), drained), but(active("B", "p<A"), at("3")), but(ours("C", "p"), at("3"))}}, "p!A"},
 		{"a drained indexer that has nothing of a publisher is let go at once",
-			View{Indexers: []Indexer{but(active("A", "p"), drained), active("B", "p")}}, "p!A"},
+			View{Indexers: []Indexer{but(but(active("A", "p"), empty), drained), active("B", "p")}}, "p!A"},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			if tt.view.Replication == 0 {
 				tt.view.Replication = 1
 			}
-			if diff := cmp.Diff(tt.want, text(Plan(tt.view))); diff != "" {
+			if diff := cmp.Diff(tt.want, describe(tt.view)); diff != "" {
 				t.Errorf("plan (-want +got):\n%s", diff)
 			}
 		})
 	}
 }
 
-func TestPlanOfIndexersWithRoles(t *testing.T) {
-	set := func(f func(*Indexer)) func(*Indexer) { return f }
-	lost := set(func(ix *Indexer) { ix.Reachable, ix.Lost = false, true })
-	drained := set(func(ix *Indexer) { ix.Draining = true })
-	frozen := set(func(ix *Indexer) { ix.Frozen = true })
-	nothing := set(func(ix *Indexer) { ix.Held[0].Ranges, ix.Held[0].Height = nil, 0 })
-	filling := set(func(ix *Indexer) { ix.Held[0].Filling = true })
-	height := func(n uint64) func(*Indexer) { return func(ix *Indexer) { ix.Held[0].Height = n } }
-	presets := func(p string) func(*Indexer) { return func(ix *Indexer) { ix.Presets = ids(p) } }
-	stale := set(func(ix *Indexer) { ix.Held[0].Stale, ix.Held[0].Height = true, 0 })
-	tests := []struct {
-		name string
-		view View
-		want string
-	}{
-		{"a closed chain is gone on with by another", View{Indexers: []Indexer{but(ours("A", "p:-4"), frozen), ours("B", "")}}, "p>B<A"},
-		{"or by the one that was closed", View{Indexers: []Indexer{ours("A", "p:-4"), but(ours("B", ""), frozen)}}, "p>A"},
-		{"a handoff that is done is not repeated", View{Indexers: []Indexer{but(ours("A", "p:-4"), frozen), ours("B", "p:4"), ours("C", "")}}, ""},
-		{"one that thawed stays what it is", View{Indexers: []Indexer{ours("A", "p:-4"), ours("B", "p:4")}}, ""},
-		{"a chain of handoffs goes on from its end", View{Indexers: []Indexer{but(ours("A", "p:-2"), frozen), but(ours("B", "p:2-4"), frozen), ours("C", "")}}, "p>C<B"},
-		{"and back at who began it", View{Indexers: []Indexer{ours("A", "p:-2"), but(ours("B", "p:2-4"), frozen)}}, "p>A<B"},
-		{"of two owners the most advanced stays", View{Indexers: []Indexer{but(ours("A", "p"), height(3)), but(ours("B", "p"), height(4))}}, "p-A"},
-		{"and if equal the one of the lowest ID", View{Indexers: []Indexer{ours("A", "p"), ours("B", "p")}}, "p-B"},
-		{"nobody is closed while an owner cannot be reached", View{Indexers: []Indexer{ours("A", "p"), down(ours("B", "p"))}}, ""},
-		{"what an indexer that is down has counts", View{Indexers: []Indexer{down(ours("A", "p:-4")), ours("B", "p:4")}}, ""},
-		{"what a lost one had is fetched", View{Indexers: []Indexer{but(ours("A", "p:-4"), lost), ours("B", "p:4")}}, "p^B"},
-		{"once", View{Indexers: []Indexer{but(ours("A", "p:-4"), lost), but(ours("B", "p:4"), filling)}}, ""},
-		{"a lost owner's chain is gone on with from its holder", View{Indexers: []Indexer{ours("A", "p:-4"), but(ours("B", "p:4"), lost), but(ours("C", ""), frozen)}}, "p>A"},
-		{"a lost owner's chain begins anew if nobody has it", View{Indexers: []Indexer{but(ours("A", "p"), lost), ours("B", "")}}, "p>B"},
-		{"a drained owner's chain moves", View{Indexers: []Indexer{but(ours("A", "p"), drained), ours("B", "")}}, "p>B<A"},
-		{"a drained holder is not let go before", View{Indexers: []Indexer{but(ours("A", "p:-4"), drained), but(ours("B", "p:4"), filling)}}, ""},
-		{"one without an ad is let go, though the new owner has none either",
-			View{Indexers: []Indexer{but(but(ours("A", "p:-4"), drained), nothing), but(ours("B", "p"), height(0))}}, "p!A"},
-		{"but when others have it all", View{Indexers: []Indexer{but(ours("A", "p:-4"), drained), ours("B", "p")}}, "p!A"},
-		{"and have caught up", View{Indexers: []Indexer{but(ours("A", "p:-4"), drained), but(ours("B", "p"), height(2))}}, ""},
-		{"a bound publisher moves to its preset", View{Indexers: []Indexer{ours("A", "p"), but(ours("B", ""), presets("p"))}, Bound: ids("p")}, "p>B<A"},
-		{"one publisher may have more owners", View{Indexers: []Indexer{ours("A", "p q"), ours("B", "")}, Copies: map[peer.ID]int{"q": 2}}, "q>B"},
-		{"two owners of one beginning are not two copies",
-			View{Indexers: []Indexer{but(ours("A", "p:-4"), frozen), ours("B", "p:4"), ours("C", "p:4")}, Replication: 2}, "p^B"},
-		{"what nothing came of is released", View{Indexers: []Indexer{but(ours("A", "p"), stale)}}, "p!A"},
-		{"unless it is announced", View{Indexers: []Indexer{but(ours("A", "p"), stale)}, Wanted: ids("p")}, ""},
-		{"strangers are limited", View{Indexers: []Indexer{but(ours("A", "p"), height(0)), ours("B", "q")}, Wanted: ids("r s t"), MaxStrangers: 2}, "r>A"},
-		{"whose publisher is known is no stranger", View{Indexers: []Indexer{but(ours("A", "p:-4"), frozen), but(ours("B", "q"), height(0))}, MaxStrangers: 1}, "p>B<A"},
-		{"denied publishers are left alone", View{Indexers: []Indexer{but(ours("A", "p"), frozen), ours("B", "")}, Wanted: ids("q"), Denied: ids("p q")}, ""},
-		{"and those with steps under way", View{Indexers: []Indexer{but(ours("A", "p:-4"), frozen), ours("B", "")}, Busy: ids("p")}, ""},
-	}
-	for _, tt := range tests {
-		t.Run(tt.name, func(t *testing.T) {
-			if tt.view.Replication == 0 {
-				tt.view.Replication = 1
-			}
-			if diff := cmp.Diff(tt.want, text(Plan(tt.view))); diff != "" {
-				t.Errorf("plan (-want +got):\n%s", diff)
-			}
-		})
-	}
-}
-
-// TestPlanNeedsNoBackfillForReturningIndexer covers an indexer B that took over a publisher from A and was then declared lost, so A resumed
-// ingesting. When B returns, the content of the two overlaps. B needs no backfill as long as A still reports a range that ends at the ad
-// where B took over.
-func TestPlanNeedsNoBackfillForReturningIndexer(t *testing.T) {
-	b := but(ours("B", "p:3"), func(ix *Indexer) { ix.Held[0].Continued = "A" })
-	for _, c := range []struct {
-		ranges []admin.Range
+func TestPlanOfSignpostIndexers(t *testing.T) {
+	lost := func(ix *Indexer) { ix.Reachable, ix.Lost = false, true }
+	drained := func(ix *Indexer) { ix.Draining = true }
+	paused := func(ix *Indexer) { ix.NoNew = true }
+	frozen := func(ix *Indexer) { ix.Frozen, ix.Full = true, true }
+	standby := func(ix *Indexer) { ix.Standby = true }
+	preset := func(ix *Indexer) { ix.Presets = ids("p") }
+	prefers := func(ix *Indexer) { ix.Preferred = ids("p") }
+	refuses := func(ix *Indexer) { ix.Refused = ids("p") }
+	unproven := func(ix *Indexer) { ix.Held[0].Unproven = true }
+	stale := func(ix *Indexer) { ix.Held[0].Stale, ix.Held[0].Unproven = true, true }
+	pool := func(indexers ...Indexer) View { return View{Indexers: indexers, Replication: 1} }
+	wanted := func(publishers string) func(*View) { return func(v *View) { v.Wanted = ids(publishers) } }
+	pinned := func(v *View) { v.Bound = ids("p") }
+	for _, tt := range []struct {
+		name   string
+		view   View
+		change func(*View)
 		want   string
 	}{
-		{[]admin.Range{{To: "3"}, {From: "3", To: "4"}}, ""},
-		{[]admin.Range{{To: "4"}}, "p^B"},
+		{"publishers are spread within one plan", pool(ours("A", ""), ours("B", "")), wanted("p q r s"), "p>A q>B r>A s>B"},
+		{"the least loaded is filled first", pool(ours("A", "a b"), ours("B", "c")), wanted("p q r"), "p>B q>A r>B"},
+		{"a preferring indexer comes first", pool(ours("A", ""), but(ours("B", "a b"), prefers)), wanted("p"), "p>B"},
+		{"an indexer that has refused is passed over", pool(but(ours("A", ""), refuses), ours("B", "a")), wanted("p"), "p>B"},
+		{"a standby waits for the others", pool(but(ours("A", ""), standby), ours("B", "a b")), wanted("p"), "p>B"},
+		{"a standby steps in", pool(but(ours("A", ""), standby), but(ours("B", "p"), frozen)), nil, "p>A"},
+		{"a frozen owner gets a successor", pool(but(ours("A", "p"), frozen), ours("B", "")), nil, "p>B"},
+		{"and then drops only its log", pool(but(ours("A", "p:+-"), frozen), ours("B", "p:-+")), nil, "p-A"},
+		{"a holder that has thawed stays one", pool(ours("A", "p.+-"), ours("B", "p:-+")), nil, ""},
+		{"a holder becomes an owner if no other can", pool(ours("A", "p.+-"), but(ours("B", "p:-+"), frozen)), nil, "p>A"},
+		{"one of two owners leaves", pool(ours("A", "p"), ours("B", "p")), nil, "p-B p/B"},
+		{"an indexer that is down keeps its publishers", pool(down(ours("A", "p")), ours("B", "")), wanted("new"), "new>B"},
+		{"a lost owner is replaced", pool(but(ours("A", "p"), lost), ours("B", "")), nil, "p>B"},
+		{"a drained owner's publisher moves", pool(but(ours("A", "p"), drained), ours("B", "")), nil, "p>B p+B"},
+		{"a drained holder keeps what the others lack", pool(but(ours("A", "p.+-"), drained), ours("B", "p:-+")), nil, "p+B"},
+		{"and drops it once they have it", pool(but(ours("A", "p.+-"), drained), ours("B", "p")), nil, "p/A"},
+		{"a paused drain moves nothing", pool(but(ours("A", "p"), paused), ours("B", "a b")), wanted("new"), "new>B"},
+		{"a pinned publisher moves to its indexer", pool(ours("A", "p"), but(ours("B", ""), preset)), pinned, "p>B"},
+		{"or waits for it", pool(ours("A", "p"), down(but(ours("B", ""), preset))), pinned, ""},
+		{"one publisher may have more replicas", pool(ours("A", "p q"), ours("B", "")),
+			func(v *View) { v.Copies = map[peer.ID]int{"q": 2} }, "q>B q+B"},
+		{"a publisher without ads is released", pool(but(ours("A", "p:"), stale)), nil, "p!A"},
+		{"unless it is announced", pool(but(ours("A", "p:"), stale)), wanted("p"), ""},
+		{"unproven publishers are limited", pool(but(ours("A", "p:"), unproven), ours("B", "q")),
+			func(v *View) { v.Wanted, v.MaxStrangers = ids("r s t"), 2 }, "r>A"},
+		{"denied publishers are left alone", pool(but(ours("A", "p"), frozen), ours("B", "")),
+			func(v *View) { v.Wanted, v.Denied = ids("q"), ids("p q") }, ""},
+		{"and those with steps in progress", pool(but(ours("A", "p"), frozen), ours("B", "")), func(v *View) { v.Busy = ids("p") }, ""},
+		{"an unread member holds up copies", pool(ours("A", "p"), ours("B", "")), func(v *View) { v.Replication, v.Unread = 2, 1 }, ""},
 	} {
-		a := but(ours("A", "p:-4"), func(ix *Indexer) { ix.Held[0].Ranges = c.ranges })
-		if got := text(Plan(View{Replication: 1, Indexers: []Indexer{a, b}})); got != c.want {
-			t.Errorf("%v: %q, want %q", c.ranges, got, c.want)
+		if tt.change != nil {
+			tt.change(&tt.view)
+		}
+		if got := describe(tt.view); got != tt.want {
+			t.Errorf("%s: got the plan %q, want %q", tt.name, got, tt.want)
+		}
+	}
+}
+
+// TestNewOwnerNeedsNoCopies covers the assignment of many publishers. The second owner's report is then often older than the reader's
+// first segment, and its next one takes long.
+func TestNewOwnerNeedsNoCopies(t *testing.T) {
+	reader := ours("A", "p:+")
+	reader.Held[0].Log.Open = segment.ID{Born: 1}
+	for name, tt := range map[string]struct {
+		second Indexer
+		want   string
+	}{
+		"responds":         {ours("B", "p:"), ""},
+		"is slow":          {but(down(ours("B", "p:")), func(ix *Indexer) { ix.Slow = true }), ""},
+		"is down":          {down(ours("B", "p:")), "p+C"},
+		"has missed items": {ours("B", "p:-"), "p+B"},
+	} {
+		if got := describe(View{Indexers: []Indexer{reader, tt.second, ours("C", "")}, Replication: 2}); got != tt.want {
+			t.Errorf("an owner that %s: got the plan %q, want %q", name, got, tt.want)
 		}
 	}
 }
@@ -305,23 +332,17 @@ func TestPlanNeedsNoBackfillForReturningIndexer(t *testing.T) {
 // TestBalanceTakesFewMoves checks that the planner chooses moves that both relieve an overloaded indexer and fill the underloaded
 // indexers.
 func TestBalanceTakesFewMoves(t *testing.T) {
-	rates := func(id string, rates ...float64) Indexer {
-		ix := Indexer{ID: peer.ID(id), Reachable: true, Room: -1}
-		for n, r := range rates {
-			ix.Held = append(ix.Held, Held{Publisher: peer.ID(id + string(rune('a'+n))), Role: admin.RoleOwner, Ranges: []admin.Range{{}}, Height: 5, Load: r, Weight: 1})
-		}
-		return ix
-	}
 	for _, c := range []struct {
 		name     string
 		indexers []Indexer
 		want     string
 	}{
-		{"one is empty", []Indexer{rates("A", 40, 30, 20, 10), rates("B", 40, 30, 20, 10), rates("C")}, "Aa>C<A Bc>C<B"},
-		{"the one that fits", []Indexer{rates("A", 60, 40), rates("B", 20, 20, 20), rates("C", 10, 10)}, "Ab>C<A"},
-		{"more than the giver can spare, which gets something else", []Indexer{rates("A", 62, 8, 8, 8, 8, 8), rates("B", 40, 30, 29), rates("C")}, "Aa>C<A Bc>A<B"},
+		{"one is empty", []Indexer{loaded("A", 40, 30, 20, 10), loaded("B", 40, 30, 20, 10), loaded("C")}, "Aa>C Bc>C"},
+		{"the one that fits", []Indexer{loaded("A", 60, 40), loaded("B", 20, 20, 20), loaded("C", 10, 10)}, "Ab>C"},
+		{"more than the giver can spare, which gets something else",
+			[]Indexer{loaded("A", 62, 8, 8, 8, 8, 8), loaded("B", 40, 30, 29), loaded("C")}, "Aa>C Bc>A"},
 	} {
-		if got := text(Plan(View{Replication: 1, Moves: -1, Indexers: c.indexers})); got != c.want {
+		if got := describe(View{Replication: 1, Moves: -1, Indexers: c.indexers}); got != c.want {
 			t.Errorf("%s: %q, want %q", c.name, got, c.want)
 		}
 	}
@@ -331,114 +352,31 @@ func TestBalanceTakesFewMoves(t *testing.T) {
 // not change.
 func TestBalanceIgnoresBriefOutage(t *testing.T) {
 	v := View{Replication: 1, Moves: -1}
-	for id, loads := range map[peer.ID][]float64{"A": {300}, "B": {10, 40, 40, 40}, "C": {50, 50}, "D": {50, 50}} {
-		ix := Indexer{ID: id, Reachable: true, Room: -1}
-		for n, load := range loads {
-			ix.Held = append(ix.Held, Held{Publisher: peer.ID(fmt.Sprint(string(id), n)), Role: admin.RoleOwner, Ranges: []admin.Range{{}}, Height: 5, Load: load, Weight: 1})
-		}
-		v.Indexers = append(v.Indexers, ix)
-	}
-	a := v.find("A")
+	v.Indexers = []Indexer{loaded("A", 300), loaded("B", 10, 40, 40, 40), loaded("C", 50, 50), loaded("D", 50, 50)}
+	a := &v.Indexers[0]
 	for what, c := range map[string]struct {
 		change func()
 		moves  bool
 	}{
-		"up":      {func() {}, false},
-		"down":    {func() { a.Reachable = false }, false},
-		"resting": {func() { a.Reachable, a.Resting = false, true }, false},
-		"frozen":  {func() { a.Reachable, a.Resting, a.Frozen = true, false, true }, true},
+		"up":     {func() {}, false},
+		"down":   {func() { a.Reachable = false }, false},
+		"frozen": {func() { a.Frozen = true }, true},
 	} {
-		*a = Indexer{ID: "A", Reachable: true, Room: -1, Held: a.Held}
+		*a = Indexer{ID: "A", Reachable: true, Room: -1, SegmentRoom: -1, Held: a.Held}
 		c.change()
-		moves := slices.ContainsFunc(Plan(v), func(s Step) bool { return s.Why == ReasonBalance })
+		moves := slices.ContainsFunc(Decide(v).Steps, func(s Step) bool { return s.Why == ReasonBalance })
 		if moves != c.moves {
 			t.Errorf("%s: load moves: %v, want %v", what, moves, c.moves)
 		}
 	}
 }
 
-func TestNeedingAndSurplus(t *testing.T) {
-	v := View{Replication: 1, Indexers: []Indexer{ours("A", "p:-4 q:-4 r s:-4"), ours("B", "p:4 q s"), ours("C", "")}}
-	v.Indexers[1].Held[2].Height = 3 // B has not caught up with A on publisher s
-	if got := Needing(v, "A"); !slices.Equal(got, ids("p r s")) {
-		t.Errorf("without A: %q", got)
-	}
-	if got := Needing(v, "B"); !slices.Equal(got, ids("p q s")) {
-		t.Errorf("without B: %q", got)
-	}
-	if got := Needing(v, "C"); len(got) > 0 {
-		t.Errorf("without C: %q", got)
-	}
-	if got := text(Surplus(v)); got != "q!A" {
-		t.Errorf("surplus %q", got)
-	}
-	v.Indexers[0].Refused = ids("q") // A has recently rejected a step for q, so the release must not be planned again
-	if got := text(Surplus(v)); got != "" {
-		t.Errorf("surplus of who refused: %q", got)
-	}
-}
-
-// TestNeedingLastsUntilOthersReportAllContent checks that an indexer is needed until other indexers have reported all its
-// content.
-func TestNeedingLastsUntilOthersReportAllContent(t *testing.T) {
-	has := func(mark string) func(*Indexer) {
-		return func(ix *Indexer) { ix.Held[0].Mark, ix.Held[0].Unsure, ix.Held[0].Current = mark, true, true }
-	}
-	unread := func(ix *Indexer) { ix.Held[0].Unsure = true }
-	nothing := func(ix *Indexer) { ix.Held[0].Height = 0 }
-	height := func(n uint64) func(*Indexer) { return func(ix *Indexer) { ix.Held[0].Height = n } }
-	lost := func(ix *Indexer) { ix.Reachable, ix.Lost = false, true }
-	loose := func(pending int) func(*Indexer) {
-		return func(ix *Indexer) { ix.Held[0].Height, ix.Held[0].Loose, ix.Held[0].Pending = 0, true, pending }
-	}
-	for _, c := range []struct {
-		what   string
-		x      Indexer
-		others []Indexer
-		stays  bool
-	}{
-		{"the other has fetched nothing", ours("x", "p"), []Indexer{but(ours("y", "p"), nothing)}, true},
-		{"nor has it", but(ours("x", "p"), nothing), []Indexer{but(ours("y", "p"), nothing)}, false},
-		{"the other is behind", ours("x", "p"), []Indexer{but(ours("y", "p"), height(4))}, true},
-		{"the other has all", ours("x", "p"), []Indexer{ours("y", "p")}, false},
-		{"the chain has no beginning any more, and the other has the rest", but(ours("x", "p"), loose(0)), []Indexer{but(ours("y", "p"), loose(0))}, false},
-		{"or fetches it", but(ours("x", "p"), loose(0)), []Indexer{but(ours("y", "p"), loose(3))}, true},
-		{"or has nothing", but(ours("x", "p"), loose(0)), []Indexer{but(ours("y", "p"), nothing)}, true},
-		{"the one that went on is lost", ours("x", "p:-4"), []Indexer{but(ours("y", "p:4"), lost)}, true},
-		{"of a foreign one, the other has fetched nothing", but(active("x", "p"), has("2")), []Indexer{but(ours("y", "p"), nothing)}, true},
-		{"of a foreign one, the other has all", but(active("x", "p"), has("2")), []Indexer{but(ours("y", "p"), has("2"))}, false},
-		{"how far both are was not read", but(active("x", "p"), unread), []Indexer{but(active("y", "p"), unread)}, true},
-		{"both are as far", but(active("x", "p"), has("2")), []Indexer{but(active("y", "p"), has("2"))}, false},
-		{"the other went on from it", but(frozen("x", "p"), has("2")), []Indexer{but(active("y", "p<x"), has("2"))}, true},
-		{"it went on from a frozen one, which follows for removals", but(active("x", "p<y"), has("2")), []Indexer{but(frozen("y", "p"), has("2"))}, true},
-	} {
-		v := View{Indexers: append([]Indexer{c.x}, c.others...), Replication: 1}
-		if got := Needing(v, "x"); (len(got) > 0) != c.stays {
-			t.Errorf("%s: %s", c.what, rawIDs(got))
-		}
-	}
-}
-
-// TestAccountCountsOnlyCompleteReplicas checks that an owner that has not applied any ad does not count as a replica.
-func TestAccountCountsOnlyCompleteReplicas(t *testing.T) {
-	nothing := func(ix *Indexer) { ix.Held[0].Height = 0 }
-	v := View{Indexers: []Indexer{but(ours("x", "p"), nothing), but(ours("y", "p"), nothing)}, Replication: 2}
-	if got := AccountOf(v, "p").Whole; got != 0 {
-		t.Errorf("nothing was fetched: %d whole copies", got)
-	}
-	v.Indexers[0] = ours("x", "p")
-	if got := AccountOf(v, "p").Whole; got != 1 {
-		t.Errorf("one has all: %d whole copies", got)
-	}
-}
-
 // TestPlanAcceptsLargestFacts checks that plans are valid for the most extreme values that the assigner passes to the planner.
 func TestPlanAcceptsLargestFacts(t *testing.T) {
 	v := View{Replication: 1, Moves: -1, Indexers: []Indexer{ours("A", "p q"), ours("B", "")}}
-	v.Indexers[0].Held[0].Ranges = make([]admin.Range, 1000)
 	v.Indexers[0].Held[0].Load = 1e12
-	for _, s := range Plan(v) {
-		if broken := checkStep(v, s); broken != "" {
+	for _, s := range Decide(v).Steps {
+		if broken := brokenRule(v, s); broken != "" {
 			t.Errorf("%s: %s", text([]Step{s}), broken)
 		}
 	}
@@ -447,16 +385,9 @@ func TestPlanAcceptsLargestFacts(t *testing.T) {
 // TestPlanNeverMovesTwoReplicasToOneIndexer overloads both owners of each publisher, and offers only one other indexer to move to. The plan
 // must not move both replicas of a publisher to that indexer.
 func TestPlanNeverMovesTwoReplicasToOneIndexer(t *testing.T) {
-	owner := func(id peer.ID, publishers ...peer.ID) Indexer {
-		ix := Indexer{ID: id, Reachable: true, Room: -1}
-		for _, p := range publishers {
-			ix.Held = append(ix.Held, Held{Publisher: p, Role: admin.RoleOwner, Ranges: []admin.Range{{}}, Mark: "m", Height: 1, Current: true, Load: 100, Weight: 1})
-		}
-		return ix
-	}
-	v := View{Replication: 2, Moves: -1, Indexers: []Indexer{owner("A", "p", "q", "r", "s"), owner("B", "p", "q", "r", "s"), owner("C")}}
+	v := View{Replication: 2, Moves: -1, Indexers: []Indexer{ours("A", "p q r s"), ours("B", "p q r s"), ours("C", "")}}
 	moved := make(map[Step]bool)
-	for _, s := range Plan(v) {
+	for _, s := range Decide(v).Steps {
 		to := Step{Publisher: s.Publisher, Indexer: s.Indexer}
 		if moved[to] {
 			t.Errorf("%s gets %s twice", s.Indexer, s.Publisher)

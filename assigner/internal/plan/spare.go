@@ -9,8 +9,7 @@ import (
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
-	"github.com/signpost-index/signpost/api/admin"
-	"github.com/signpost-index/signpost/internal/replicas/holdings"
+	"github.com/signpost-index/signpost/internal/replicas/placement"
 )
 
 const (
@@ -30,7 +29,7 @@ type Advice struct {
 	// Owned is the number of publishers that the indexer owns. Held is the number of publishers for which it only keeps
 	// older content.
 	//
-	// Fetched is the number of publishers, of either kind, whose content other indexers would have to fetch during a
+	// Fetched is the number of publishers, of either kind, whose content other indexers would have to copy during a
 	// drain. Bytes is an upper bound on the size of that content.
 	Owned   int   `json:",omitzero"`
 	Held    int   `json:",omitzero"`
@@ -109,7 +108,7 @@ func Advise(v View) Advice {
 // load returns the total ingest rate of the publishers that ix owns, in multihashes per second.
 func (ix *Indexer) load() (sum float64) {
 	for i := range ix.Held {
-		if ix.Held[i].Role == admin.RoleOwner {
+		if ix.Held[i].IsOwner {
 			sum += ix.Held[i].Load
 		}
 	}
@@ -130,12 +129,12 @@ func daysLeft(freeBytes, bytesPerSecond float64) float64 {
 // daysLeftInZone returns the number of days until the other indexers in the zone of ix would be full, if they took over the content of
 // ix. It returns infinity if the pool has more zones than replicas, because other zones can then accept that content.
 func daysLeftInZone(eligible []*Indexer, ix *Indexer, replicas int) float64 {
-	domains := make(map[holdings.Domain]bool)
+	domains := make(map[placement.Domain]bool)
 	room, growth := -float64(ix.Room)-float64(ix.Stored), 0.0
 	for _, other := range eligible {
-		d := holdings.DomainOf(other.ID, other.Zone)
+		d := other.domain()
 		domains[d] = true
-		if d == holdings.DomainOf(ix.ID, ix.Zone) {
+		if d == ix.domain() {
 			room += float64(other.Room)
 			growth += other.Growth
 		}
@@ -156,7 +155,7 @@ func adviceToDrain(v View, ix *Indexer, diskDaysLeft float64) Advice {
 	its := make(map[peer.ID]bool, len(ix.Held))
 	for _, h := range ix.Held {
 		its[h.Publisher] = true
-		if h.Role == admin.RoleOwner {
+		if h.IsOwner {
 			a.Owned++
 		} else {
 			a.Held++

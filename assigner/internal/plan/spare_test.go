@@ -8,8 +8,6 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 	"github.com/libp2p/go-libp2p/core/peer"
-
-	"github.com/signpost-index/signpost/api/admin"
 )
 
 const gigabyte = 1 << 30
@@ -82,7 +80,7 @@ func TestAdviceForALargePoolIsQuick(t *testing.T) {
 	for p := range publishers {
 		for k := range 2 {
 			ix := &v.Indexers[(p+k*7)%indexers]
-			ix.Held = append(ix.Held, Held{Publisher: peer.ID(fmt.Sprint("publisher ", p)), Role: admin.RoleOwner, Ranges: []admin.Range{{}}, Height: 5, Load: 1, Weight: 1})
+			ix.Held = append(ix.Held, ours("", fmt.Sprint("publisher", p, ":+")).Held...)
 		}
 	}
 	start := time.Now()

@@ -1,7 +1,8 @@
 // Package plansim simulates pools that are too large, or fail too often, to test with real processes. The real
-// [plan.Plan] assigns publishers to simulated indexers, which are called nodes.
+// [plan.Decide] assigns publishers to simulated indexers, which are called nodes. They have owners and load, but no segments:
+// TestPoolHistories in store/internal/reconcile simulates those with real stores.
 //
-//	publishers ──▶ nodes ── View ──▶ Plan of each Assigner
+//	publishers ──▶ nodes ── View ──▶ plan of each Assigner
 //	                 ▲                  │
 //	                 └────── steps ─────┘
 //

@@ -64,17 +64,13 @@ func failures(t *testing.T, cfg Config, publishers int, days float64, table *Tab
 		if w.now >= next {
 			next = w.now + time.Duration(w.rand.ExpFloat64()*float64(30*time.Minute))
 			disturb(w, ends)
-			w.checkChains()
 		}
 	}
 	perDay := float64(w.moves) / float64(len(w.publishers)) / days
-	table.Add(what, days, len(w.publishers), w.longestOwnerless, w.longestSurplus, w.unexplained, w.moves, perDay)
+	table.Add(what, days, len(w.publishers), w.longestOwnerless, w.longestSurplus, w.moves, perDay)
 	// The limit allows two grace periods, because an assigner that restarts begins the grace period again.
 	if limit := 2*cfg.Grace + time.Minute; w.longestOwnerless > limit {
 		t.Errorf("%s: a publisher had no owner for %s, want at most %s", what, w.longestOwnerless, limit)
-	}
-	if w.unexplained > 0 {
-		t.Errorf("%s: %d publishers had no whole copy although nothing was lost", what, w.unexplained)
 	}
 	most := float64(mostMovesADay)
 	if !soak() {
@@ -87,7 +83,7 @@ func failures(t *testing.T, cfg Config, publishers int, days float64, table *Tab
 
 func failureTable() *Table {
 	return &Table{Columns: []string{"what", "days", "publishers", "longest without owner", "longest with too many",
-		"no whole copy without a loss", "balance moves", "a publisher and day"}}
+		"balance moves", "a publisher and day"}}
 }
 
 func TestFailuresLeaveNoPublisherBehind(t *testing.T) {

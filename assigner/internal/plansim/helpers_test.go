@@ -3,9 +3,6 @@ package plansim
 import (
 	"cmp"
 	"slices"
-
-	"github.com/signpost-index/signpost/api/admin"
-	"github.com/signpost-index/signpost/internal/replicas/holdings"
 )
 
 // growAndUnfreeze multiplies the node's disk size by the given factor, and unfreezes the node. The node resumes
@@ -13,11 +10,6 @@ import (
 func (w *World) growAndUnfreeze(n *node, factor float64) {
 	n.disk *= factor
 	n.frozen = false
-	for _, p := range w.publishers {
-		if r := p.roleAt(n); r != nil && r.owner {
-			r.open()
-		}
-	}
 }
 
 // curve returns a Curve with one point per sample. The given function computes each point's value.
@@ -38,26 +30,6 @@ func (s sample) balanceBound() float64 {
 		return 1.05
 	}
 	return 1.05 * max(s.largest*s.maxToMean/highest, 1)
-}
-
-// checkChains checks that no content was lost without a cause. It increments w.unexplained for each publisher that was
-// ingested but has no complete replica, even though none of its nodes was lost. The check is too expensive to run for
-// every sample.
-func (w *World) checkChains() {
-	for _, p := range w.publishers {
-		var parts []holdings.Part
-		top := uint64(0)
-		for _, r := range p.roles {
-			parts = append(parts, holdings.Part{Ranges: r.ranges})
-			top = max(top, r.height)
-		}
-		// A replica is complete if the node with its newest range is still ingesting. It is also complete if it ends at
-		// the newest ad that any node has ingested.
-		replicas := holdings.Copies(parts, admin.Range{}, 0, 1) + holdings.Copies(parts, admin.Range{To: name(top)}, 0, 1)
-		if top > 0 && !p.hadLostNode && replicas == 0 {
-			w.unexplained++
-		}
-	}
 }
 
 // isBalanced reports whether the load in the last sample is as well balanced as Plan guarantees.

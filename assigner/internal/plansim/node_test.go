@@ -4,13 +4,13 @@ import (
 	"fmt"
 	"math"
 	"slices"
-	"strconv"
 	"time"
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
-	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/assigner/internal/plan"
+	"github.com/signpost-index/signpost/internal/content/segment"
+	"github.com/signpost-index/signpost/internal/replicas/placement"
 )
 
 const (
@@ -22,12 +22,11 @@ const (
 
 // publisher is a simulated publisher, whose chain grows at a constant rate.
 type publisher struct {
-	id          peer.ID
-	rate        float64       // multihashes per second
-	born        time.Duration // time of its first announce
-	before      uint64        // length of its chain at the time of its first announce
-	roles       []*role
-	hadLostNode bool // a node that had this publisher was lost
+	id     peer.ID
+	rate   float64       // multihashes per second
+	born   time.Duration // time of its first announce
+	before uint64        // length of its chain at the time of its first announce
+	roles  []*role
 	// lastOwned is the last time at which the publisher had an owner. lastWithoutSurplus is the last time at which it
 	// had no surplus owner.
 	lastOwned, lastWithoutSurplus time.Duration
@@ -83,56 +82,21 @@ func (n *node) ingests() bool { return n.up && !n.frozen }
 
 // role is the state of one node for one publisher.
 type role struct {
-	n         *node
-	owner     bool
-	continued peer.ID
-	ranges    []admin.Range // parts of the chain that the node stores; copy-on-write; an ad's ID is its height
-	height    uint64        // height of the newest ad that the node has
-	stored    uint64        // number of ads stored
-	weight    float64       // fraction of the averaging window in which load was measured
-	filled    time.Duration // time at which the backfill ends; 0 if there is none
-}
-
-// name returns the simulated ID of the ad at the given height.
-func name(height uint64) string {
-	if height == 0 {
-		return ""
-	}
-	return strconv.FormatUint(height, 10)
+	n      *node
+	owner  bool
+	since  time.Duration // when the node last became an owner
+	height uint64        // height of the newest ad that the node has
+	stored uint64        // number of ads stored
+	weight float64       // fraction of the averaging window in which load was measured
 }
 
 // report returns the role as the node reports it to an assigner.
 func (r *role) report(p *publisher) plan.Held {
-	h := plan.Held{
-		Publisher: p.id, Role: admin.RoleHolder, Continued: r.continued, Ranges: r.ranges, Height: r.height, Mark: name(r.height),
-		Current: true, Filling: r.filled > 0, Load: p.rate, Weight: r.weight,
-	}
+	h := plan.Held{Publisher: p.id, IsOwner: r.owner, Since: time.Time{}.Add(r.since), HasLog: true, Load: p.rate, Weight: r.weight}
 	if r.owner {
-		h.Role = admin.RoleOwner
+		h.Log.Role = segment.Owner
 	}
 	return h
-}
-
-// stop records that the node stops ingesting: its last range of the chain now ends at the newest ad that it has.
-func (r *role) stop() {
-	r.filled = 0
-	if last := len(r.ranges) - 1; last >= 0 && r.ranges[last].To == "" {
-		r.ranges = slices.Clone(r.ranges)
-		r.ranges[last].To = name(r.height)
-		if r.ranges[last].To == r.ranges[last].From { // the range is empty
-			r.ranges = r.ranges[:last]
-		}
-	}
-}
-
-// open makes the node an owner that resumes where it stopped.
-func (r *role) open() {
-	r.owner = true
-	if n := len(r.ranges); n == 0 {
-		r.ranges = []admin.Range{{}}
-	} else if to := r.ranges[n-1].To; to != "" {
-		r.ranges = append(slices.Clip(r.ranges), admin.Range{From: to})
-	}
 }
 
 // advance makes all nodes ingest what was published during one tick.
@@ -149,9 +113,6 @@ func (w *World) advance() {
 				r.height = p.ads(w.now)
 				r.weight += 1 - kept
 			}
-			if r.n.up && r.filled > 0 && w.now >= r.filled {
-				r.filled, r.ranges, r.stored = 0, []admin.Range{{}}, r.height
-			}
 			r.n.used += float64(r.stored) * p.rate * adEvery.Seconds() * bytesPerMultihash
 		}
 	}
@@ -162,58 +123,46 @@ func (w *World) advance() {
 	}
 }
 
-func (w *World) freeze(n *node) {
-	n.frozen = true
-	for _, p := range w.publishers {
-		if r := p.roleAt(n); r != nil {
-			r.stop()
-		}
-	}
-}
+func (w *World) freeze(n *node) { n.frozen = true }
 
 func (w *World) crash(n *node) { n.up, n.down = false, w.now }
 
-// execute executes a step and reports whether it succeeded. A step fails if one of the nodes involved is down or in the
-// wrong state.
-func (w *World) execute(s plan.Step) bool {
-	node := func(id peer.ID) *node {
-		i := slices.IndexFunc(w.nodes, func(n *node) bool { return n.id == id })
-		return w.nodes[i]
-	}
-	p, n := w.byID[s.Publisher], node(s.Indexer)
-	r := p.roleAt(n)
-	gives := s.Kind == plan.Assign || s.Kind == plan.Handoff
-	if !n.up || gives && n.frozen || !gives && r == nil {
+func (w *World) node(id peer.ID) *node {
+	return w.nodes[slices.IndexFunc(w.nodes, func(n *node) bool { return n.id == id })]
+}
+
+// assign makes a node an owner, which continues where the others are. It reports false if the node cannot ingest.
+func (w *World) assign(s plan.Step) bool {
+	p, n := w.byID[s.Publisher], w.node(s.Indexer)
+	if !n.ingests() {
 		return false
 	}
+	r := p.roleAt(n)
 	if r == nil {
 		r = &role{n: n}
-	}
-	switch s.Kind {
-	case plan.Assign:
-		r.open()
-	case plan.Handoff:
-		from := p.roleAt(node(s.From))
-		if from == nil || !from.n.up || r.owner {
-			return false
-		}
-		from.stop()
-		from.owner = false
-		r.owner, r.continued, r.height = true, s.From, from.height
-		r.ranges = append(slices.Clip(r.ranges), admin.Range{From: name(from.height)})
-	case plan.Close:
-		r.stop()
-		r.owner = false
-	case plan.Backfill:
-		if r.filled == 0 {
-			missing := float64(r.height-min(r.stored, r.height)) * p.rate * adEvery.Seconds()
-			r.filled = w.now + time.Duration(missing/w.cfg.Capacity*float64(time.Second))
-		}
-	case plan.Release:
-		p.roles = slices.DeleteFunc(p.roles, func(o *role) bool { return o == r })
-	}
-	if gives && p.roleAt(n) == nil {
 		p.roles = append(p.roles, r)
 	}
+	for _, other := range p.roles {
+		if !other.n.lost {
+			r.height = max(r.height, other.height)
+		}
+	}
+	if !r.owner {
+		r.owner, r.since = true, w.now
+	}
 	return true
+}
+
+// disown makes an owner a holder, if enough other owners respond.
+func (w *World) disown(s placement.Step) {
+	p, n := w.byID[s.Publisher], w.node(s.Member)
+	others := 0
+	for _, r := range p.roles {
+		if r.owner && r.n.up && r.n != n {
+			others++
+		}
+	}
+	if n.up && others >= w.cfg.Replication {
+		p.roleAt(n).owner = false
+	}
 }

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-var plots = flag.String("plots", "", "directory to write the plots of doc/reference/scale.md to")
+var plots = flag.String("plots", "", "directory to write the plots to")
 
 // soak reports whether the simulations should run at full size.
 func soak() bool { return os.Getenv("SIGNPOST_SOAK") != "" }

@@ -11,7 +11,6 @@ type watch struct {
 	planning                         []time.Duration // real time that each plan took
 	moves                            int             // number of balancing moves
 	longestOwnerless, longestSurplus time.Duration
-	unexplained                      int // number of publishers with an unexplained loss of content; see World.checkChains
 }
 
 // sample is a snapshot of the pool. Loads are in multihashes per second.

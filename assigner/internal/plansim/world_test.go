@@ -10,6 +10,7 @@ import (
 
 	"github.com/signpost-index/signpost/assigner"
 	"github.com/signpost-index/signpost/assigner/internal/plan"
+	"github.com/signpost-index/signpost/internal/replicas/placement"
 )
 
 // Config configures a World. A zero field selects the real assigner's default for that setting, if there is one.
@@ -17,7 +18,6 @@ type Config struct {
 	Seed        uint64
 	Nodes       int
 	DiskBytes   float64 // disk size of each node
-	Capacity    float64 // backfill throughput of a node, in multihashes per second
 	Replication int
 	Network     Network
 	Poll        time.Duration // used as Tick if Tick is 0
@@ -26,8 +26,6 @@ type Config struct {
 	Moves       int           // balancing moves per hour; negative disables balancing
 	Assigners   int           // number of concurrent assigners
 	Sample      time.Duration // interval between measurements
-	// Plan is the planner. It defaults to plan.Plan; set it to compare another strategy.
-	Plan func(plan.View) []plan.Step
 }
 
 // Network describes the network between assigners and nodes.
@@ -56,10 +54,6 @@ func NewWorld(cfg Config) *World {
 	cfg.Replication = cmp.Or(cfg.Replication, 1)
 	cfg.Sample = cmp.Or(cfg.Sample, cfg.Tick)
 	cfg.DiskBytes = cmp.Or(cfg.DiskBytes, 1e15)
-	cfg.Capacity = cmp.Or(cfg.Capacity, 1e6)
-	if cfg.Plan == nil {
-		cfg.Plan = plan.Plan
-	}
 	w := &World{cfg: cfg, rand: rand.New(rand.NewPCG(cfg.Seed, 1)), byID: make(map[peer.ID]*publisher)}
 	for range cfg.Nodes {
 		w.Join()
@@ -82,9 +76,6 @@ func (w *World) Join() *node {
 func (w *World) Lose(n *node) {
 	w.crash(n)
 	n.lost = true
-	for _, p := range w.publishers {
-		p.hadLostNode = p.hadLostNode || p.roleAt(n) != nil
-	}
 }
 
 // RestartAssigner replaces assigner i with a new one that has no state.
@@ -133,12 +124,17 @@ func (a *Assigner) planAndExecute() {
 		a.seen.Moves = int(a.moved)
 	}
 	started := time.Now()
-	steps := w.cfg.Plan(a.seen)
+	d := plan.Decide(a.seen)
 	w.planning = append(w.planning, time.Since(started))
-	for _, s := range steps {
-		if w.rand.Float64() >= w.cfg.Network.Lost && w.execute(s) && s.Why == plan.ReasonBalance {
+	for _, s := range d.Steps {
+		if w.rand.Float64() >= w.cfg.Network.Lost && w.assign(s) && s.Why == plan.ReasonBalance {
 			a.moved--
 			w.moves++
+		}
+	}
+	for _, s := range d.Work {
+		if s.Verb == placement.Disown && !d.IsOnHold && w.rand.Float64() >= w.cfg.Network.Lost {
+			w.disown(s)
 		}
 	}
 	a.seen = a.view()
@@ -153,7 +149,7 @@ func (a *Assigner) view() plan.View {
 		gone := w.now-max(n.down, a.began) > w.cfg.Grace
 		v.Indexers[i] = plan.Indexer{
 			ID: n.id, Reachable: n.up, Frozen: n.frozen, Lost: !n.up && (gone || n.down < a.began),
-			Room: int64(max(freezeAt*n.disk-n.used, 0)), Stored: int64(n.used),
+			Room: int64(max(freezeAt*n.disk-n.used, 0)), Stored: int64(n.used), SegmentRoom: -1,
 		}
 		if !n.up && !gone && n.down < a.began {
 			v.Unread++

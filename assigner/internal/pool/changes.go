@@ -1,7 +1,6 @@
 package pool
 
 import (
-	"maps"
 	"slices"
 	"time"
 
@@ -14,10 +13,7 @@ import (
 // Changed returns the publishers whose roles may differ between two snapshots of the members, sorted. If the members themselves differ,
 // so that the same roles could be judged differently, it instead sets all.
 func Changed(before, after []Seen) (publishers []peer.ID, all bool) {
-	same := func(a, b Seen) bool {
-		return a.condition() == b.condition() && slices.Equal(a.Preset, b.Preset) &&
-			(a.Facts == nil || a.Facts.hasBranchesOf(b.Facts))
-	}
+	same := func(a, b Seen) bool { return a.condition() == b.condition() && slices.Equal(a.Preset, b.Preset) }
 	if !slices.EqualFunc(before, after, same) {
 		return nil, true
 	}
@@ -28,10 +24,6 @@ func Changed(before, after []Seen) (publishers []peer.ID, all bool) {
 	}
 	slices.Sort(publishers)
 	return slices.Compact(publishers), false
-}
-
-func (f *Facts) hasBranchesOf(g *Facts) bool {
-	return (f.branches == nil) == (g.branches == nil) && maps.Equal(f.branches, g.branches)
 }
 
 // Only returns a copy of the members that has only the roles for the given publishers.
@@ -69,7 +61,7 @@ type indexerCondition struct {
 	started  int64
 	replicas int
 
-	plain, frozen, damaged, compares, unassigned bool
+	plain, frozen, damaged, unassigned bool
 }
 
 func (s Seen) condition() memberCondition {
@@ -87,6 +79,6 @@ func (s Seen) condition() memberCondition {
 func (f *Facts) condition() indexerCondition {
 	return indexerCondition{
 		id: f.ID, zone: f.Node.Zone, started: f.Node.Started.UnixNano(), replicas: f.Node.Replicas, plain: f.Plain, frozen: f.Frozen,
-		damaged: f.Node.Damaged || f.Node.LostShare > 0, compares: f.Node.Compares, unassigned: f.Unassigned != nil,
+		damaged: f.IsDamaged(), unassigned: f.Unassigned != nil,
 	}
 }

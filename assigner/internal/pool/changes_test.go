@@ -16,6 +16,7 @@ import (
 
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/assigner/internal/plan"
+	"github.com/signpost-index/signpost/assigner/internal/roletest"
 	"github.com/signpost-index/signpost/internal/cluster/poolmap"
 	"github.com/signpost-index/signpost/internal/content/changetrack"
 	"github.com/signpost-index/signpost/internal/testutil/seedtest"
@@ -75,9 +76,9 @@ func (ix *deltaIndexer) PatchPoolMap(_ context.Context, base uint64, patch admin
 
 // roleAt returns the report of an indexer that owns the publisher, and has its complete chain up to the given height.
 func roleAt(publisher peer.ID, height uint64) *admin.PublisherRole {
-	return &admin.PublisherRole{
-		Publisher: publisher, Role: admin.RoleOwner, Ranges: []admin.Range{{}}, Mark: fmt.Sprint("ad ", height), Height: height,
-	}
+	role := roletest.Owner(publisher, height)
+	role.Log.Open = roletest.Segment(1)
+	return &role
 }
 
 // newDeltaPool returns a pool of three indexers. Publisher n is on the indexers n%3 and (n+1)%3.
@@ -88,7 +89,7 @@ func newDeltaPool(publishers int) (p *Pool, indexers []*deltaIndexer) {
 	p.cfg.OnAssigned = func(*Member, peer.ID) {}
 	var members []Connected
 	for i := range 3 {
-		ix := &deltaIndexer{node: admin.NodeStatus{ID: peer.ID(fmt.Sprint("indexer ", i)), Replicas: 2}}
+		ix := &deltaIndexer{node: admin.NodeStatus{ID: peer.ID(fmt.Sprint("indexer ", i)), Replicas: 2, SegmentRoom: -1}}
 		ix.roles = changetrack.NewTable[admin.PublisherRole]()
 		for n := range publishers {
 			if id := peer.ID(fmt.Sprint(n)); n%3 == i || (n+1)%3 == i {
@@ -188,13 +189,14 @@ func disturb(rng *rand.Rand, indexers []*deltaIndexer, n int) (undo func()) {
 	case 0:
 		role = nil
 	case 1:
-		role.Role = admin.RoleHolder
+		*role = roletest.WithSegments(id, admin.RoleHolder, "+")
 	case 2:
-		role.Mark, role.Height, role.NeverFetched = "", 0, true
+		role = roleAt(id, 0)
+		role.NeverFetched = true
 	case 3:
-		role.OffChain = true
+		*role = roletest.WithSegments(id, admin.RoleOwner, "++")
 	case 4:
-		role.Ranges = []admin.Range{{From: "ad 0"}}
+		*role = roletest.WithSegments(id, admin.RoleOwner, "-")
 	case 5:
 		ix.down = true
 	case 6:

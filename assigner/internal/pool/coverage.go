@@ -8,7 +8,7 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 )
 
-// Coverage returns the parts of the chains that the indexer stores, as the assigner reports them to frontends. It is sorted by publisher.
+// Coverage returns what the indexer stores, as the assigner reports them to frontends. It is sorted by publisher.
 func (f *Facts) Coverage() []admin.CoveredPublisher {
 	all, _ := f.CoverageSince(new(Facts))
 	return all
@@ -16,7 +16,7 @@ func (f *Facts) Coverage() []admin.CoveredPublisher {
 
 // CoversLike reports whether a role that is the same in both states has the same entry in their Coverage. earlier may be nil.
 func (f *Facts) CoversLike(earlier *Facts) bool {
-	return earlier != nil && f.ID == earlier.ID && f.Frozen == earlier.Frozen && f.rolesReadAt.IsZero() == earlier.rolesReadAt.IsZero()
+	return earlier != nil && f.ID == earlier.ID && f.rolesReadAt.IsZero() == earlier.rolesReadAt.IsZero()
 }
 
 // CoverageSince returns the entries of Coverage that have changed since an earlier state, and the publishers that no longer have an
@@ -45,18 +45,7 @@ func (f *Facts) covered(publisher peer.ID) *admin.CoveredPublisher {
 	if r == nil || f.HoldsNothing(r) {
 		return nil
 	}
-	p := &admin.CoveredPublisher{
-		Log:       r.Log,
-		Publisher: r.Publisher, Role: r.Role, Ranges: r.Ranges, Mark: r.Mark, Height: r.Height, Top: r.Top, Passed: r.Passed,
-		More: r.Unsure || !f.Frozen && (r.Gaps > 0 || r.Pending > 0), OffChain: r.OffChain, OffChainParts: r.OffChainParts,
-		Above: r.Above, AboveHeight: r.AboveHeight, BeyondGap: r.BeyondGap, Unsure: r.Unsure, Spans: r.Spans, Borrowed: r.Borrowed,
-		Layout: r.Layout, Following: r.Following, Hidden: r.Obstacles.Inactive,
+	return &admin.CoveredPublisher{
+		Publisher: r.Publisher, Role: r.Role, Log: r.Log, Mark: r.Mark, Height: r.Height, Unsure: r.Unsure, Hidden: r.Obstacles.Inactive,
 	}
-	if r.Role == admin.RoleHolder {
-		p.Compared, p.ExtraAds = r.Compared, r.ExtraAds
-	}
-	for _, id := range r.LeansOn {
-		p.Lacks = append(p.Lacks, admin.Lack{Indexer: id})
-	}
-	return p
 }

@@ -16,7 +16,7 @@ import (
 	"github.com/signpost-index/signpost/internal/replicas/placement"
 )
 
-// In a pool that has segments, a discard is an ordinary drop with a quorum of one. The member withdraws its promise and then asks the
+// A discard is an ordinary drop with a quorum of one. The member withdraws its promise and then asks the
 // others, so no combination of discards can delete the last replica. The checks here only tell the operator early.
 
 // discard is an order that replaces the planned one, until the member has withdrawn its replica.
@@ -43,7 +43,7 @@ func discardOrder(members []Seen, indexer, publisher peer.ID) (roleops.Order, er
 		switch log := m.Facts.Role(publisher).Log; {
 		case m.ID() == indexer:
 			own, isUp = log, !m.Missing
-		case log != nil && !m.Missing && !m.Facts.Node.Damaged && m.Facts.Node.LostShare == 0 && m.State != StateDraining:
+		case log != nil && !m.Missing && !m.Facts.IsDamaged() && m.State != StateDraining:
 			order.Others, others = append(order.Others, m.ID()), append(others, log.Report)
 		}
 	}

@@ -19,7 +19,8 @@
 // [Pool.Run] computes a plan whenever the facts or the operator settings (intents) change, and once per poll interval unless that
 // plan would be empty (settled.go). The [Executor] batches the steps into calls, which each member's workers execute. A step stays
 // [Underway] until a later poll shows its outcome, and the planner normally leaves its publisher alone until then. A failed step is not
-// retried directly: the next plan includes it again if it is still needed.
+// retried directly: the next plan includes it again if it is still needed. Copies and drops are not steps. Each member gets the complete
+// list of its outstanding ones as orders (orders.go), and carries them out by itself.
 //
 // The pool also stores two things at the indexers: the operators' intents (replicate.go), and the pool map, which lists
 // the roles of all members (mapread.go, mapwrite.go, mappatch.go). An indexer that disappears with content that no other member has is
@@ -38,8 +39,7 @@
 //   - [Replicator] exchanges the intents with the members.
 //   - [ReplicationMarks] records which members have content without a second replica.
 //   - [MapWriter] writes the pool map.
-//   - [Guard] deletes replicas, after it has repeated the decision with fresh evidence.
-//   - [Executor] executes steps, and tracks their outcome.
+//   - [Executor] executes steps, tracks their outcome, and sends orders.
 //   - [Planner] computes plans.
 //   - [Poller] polls the members.
 //
@@ -55,5 +55,5 @@
 //   - Only a poll that started after a step's call returned can show that the step had no effect (resolveSteps).
 //   - A passive assigner polls and replicates intents, but executes no steps and writes no pool map.
 //   - After the assigner was suspended or cut off, it polls all members again before it plans (freshness.go).
-//   - Content is deleted only after the lookups that may depend on it have finished (release.go), and only through the Guard.
+//   - A Release step waits for the lookups that may depend on the content, and is checked again with fresh reports (release.go).
 package pool

@@ -13,7 +13,6 @@ import (
 	"github.com/signpost-index/signpost/assigner/internal/events"
 	"github.com/signpost-index/signpost/assigner/internal/plan"
 	"github.com/signpost-index/signpost/internal/base/wait"
-	"github.com/signpost-index/signpost/internal/cluster/protocol"
 )
 
 // Executor executes the steps of plans on the members. It batches the steps into calls (call.go), delays those that are not safe yet
@@ -22,15 +21,15 @@ type Executor struct {
 	cfg       *Config
 	registry  *Registry
 	mapWriter *MapWriter
-	guard     *Guard
-	recheck   func(indexer peer.ID) DeletionCheck // repeats the plan for the indexer's Release steps
+	// recheck repeats the plan; see Planner.plannedReleases.
+	recheck func(indexer peer.ID, publishers []peer.ID, members []Seen) map[peer.ID]bool
 
 	// releases records when each Release step in the last plan was first planned. Registry.mu guards it.
 	releases map[plan.Step]time.Time
 }
 
 // enqueue queues the steps of a plan at their indexers. Steps that exceed a queue's limits are dropped, and a later
-// plan includes them again. Steps with the same kind and source are batched into one call if the indexers support that.
+// plan includes them again. Steps with the same kind are batched into one call if the indexers support that.
 // It returns the number of rebalancing moves that it has queued. The caller holds Registry.mu.
 func (ex *Executor) enqueue(steps []plan.Step, now time.Time) (moves int) {
 	byID := make(map[peer.ID]*Member, len(ex.registry.members))
@@ -40,10 +39,9 @@ func (ex *Executor) enqueue(steps []plan.Step, now time.Time) (moves int) {
 		}
 	}
 	type group struct {
-		kind     plan.Kind
-		on, from peer.ID
-		fills    bool
-		forgets  bool
+		kind    plan.Kind
+		on      peer.ID
+		forgets bool
 	}
 	open := make(map[group]*call)
 	var calls []*call
@@ -58,8 +56,8 @@ func (ex *Executor) enqueue(steps []plan.Step, now time.Time) (moves int) {
 		if k := dispatched[s.Publisher]; k != 0 && !(plan.Gives(k) && plan.Gives(s.Kind)) {
 			continue
 		}
-		single := n.facts.Plain || s.Kind == plan.Handoff && (from.facts.Plain || protocol.Segments)
-		g := group{s.Kind, s.Indexer, s.From, plan.FillOf(s) != nil, s.Why == plan.ReasonExpired}
+		single := n.facts.Plain || s.Kind == plan.Handoff
+		g := group{s.Kind, s.Indexer, s.Why == plan.ReasonExpired}
 		t := open[g]
 		if t == nil || single || len(t.Steps) == admin.MaxBatch {
 			if n.steps.queued >= maxCalls {
@@ -88,9 +86,6 @@ func newCall(s plan.Step, previousOwner *Member) *call {
 	c := &call{Kind: s.Kind}
 	if s.Kind == plan.Handoff {
 		c.Handoff = admin.Handoff{FrozenID: s.From, FrozenURL: previousOwner.listed().Find}
-		if !previousOwner.facts.Plain && !protocol.Segments { // a frozen owner of a log stays one, as under storetheindex's assigner
-			c.From = previousOwner.indexer
-		}
 	}
 	return c
 }
@@ -111,12 +106,7 @@ func (ex *Executor) executeCalls(ctx context.Context, n *Member) {
 				continue
 			}
 			t.Steps = steps
-			if t.Kind == plan.Assign && ex.mapWriter.hasUnmappedOffChain() {
-				ex.mapWriter.distributeMap(ctx, ex.mapWriter.hasUnmappedOffChain)
-			}
-			if plan.FillOf(steps[0]) != nil || protocol.Segments { // a new member must know whom to ask for the content
-				ex.mapWriter.distributeMap(ctx, ex.mapWriter.hasUnmappedMember)
-			}
+			ex.mapWriter.introduce(ctx, n)
 			expiries := ex.expiryTimes(t, time.Now())
 			outcomes, err := ex.execute(ctx, t, ix)
 			if err == nil {
@@ -181,9 +171,7 @@ func (ex *Executor) finishCall(n *Member, t call, out []error, err error, now ti
 	n.steps.queued--
 	ex.registry.requestPlan()
 	failed := err != nil
-	var fromSource *sourceError
 	switch result := resultOf(err); {
-	case errors.As(err, &fromSource): // the handoff failed at the previous owner, so member n was not called
 	case result == notSent, result == noAnswer && t.Kind != plan.Handoff:
 		ex.suspendSteps(n, err, now)
 	case result != noAnswer:
@@ -199,9 +187,6 @@ func (ex *Executor) finishCall(n *Member, t call, out []error, err error, now ti
 	}
 	if n.steps.queued == 0 || failed {
 		n.pollSoon()
-		if from := ex.registry.byID(t.Handoff.FrozenID); from != nil {
-			from.pollSoon()
-		}
 	}
 }
 
@@ -214,9 +199,6 @@ func (ex *Executor) finishStep(n *Member, s plan.Step, err error, now time.Time)
 		return // the member was reset during the call, or is now a different indexer
 	}
 	u.lastPoll = n.poll.count
-	if from := ex.registry.byID(s.From); from != nil {
-		u.source = from.poll.count
-	}
 	switch result {
 	case accepted, already:
 		u.State = StepDone
@@ -251,16 +233,11 @@ func (ex *Executor) noteStep(s plan.Step, err error) {
 }
 
 // refuse starts a backoff period after step s has failed. During that period, member n gets no steps for the same
-// publisher. There are two exceptions for handoffs. If the previous owner failed, the backoff applies to the previous
-// owner instead. If the previous owner had nothing to hand off, there is no backoff.
+// publisher. There is no backoff if the previous owner had nothing to hand off.
 func (ex *Executor) refuse(n *Member, s plan.Step, err error, now time.Time) {
 	if s.Kind == plan.Handoff && errors.Is(err, admin.ErrNotFound) {
 		ex.noteSpentHandoff(s)
 		return
-	}
-	var fromSource *sourceError
-	if from := ex.registry.byID(s.From); from != nil && errors.As(err, &fromSource) {
-		n = from
 	}
 	r := n.steps.refused[s.Publisher]
 	if r == nil {
@@ -268,7 +245,7 @@ func (ex *Executor) refuse(n *Member, s plan.Step, err error, now time.Time) {
 		n.steps.refused[s.Publisher] = r
 	}
 	r.times++
-	r.why, r.onlyFills = err.Error(), plan.FillOf(s) != nil
+	r.why = err.Error()
 	r.until = now.Add(wait.Backoff(r.times, ex.cfg.PollInterval, maxRefusal))
 }
 

@@ -10,10 +10,10 @@ import (
 	"github.com/signpost-index/signpost/internal/content/segment"
 )
 
-// This file keeps the expiries of a pool that has segments among its intents; see poolpolicy.ExpiredPrefix.
+// This file keeps the expiries of a pool among its intents; see poolpolicy.ExpiredPrefix.
 
 // expiryTimes returns the time until which each expiring publisher of a call is void. It is at least now, because the segments of a
-// converted snapshot count as born at its last write. The result is empty unless the members have logs.
+// converted snapshot count as born at its last write.
 func (ex *Executor) expiryTimes(c call, now time.Time) map[peer.ID]segment.Time {
 	if c.Steps[0].Why != plan.ReasonExpired {
 		return nil

@@ -8,6 +8,7 @@ import (
 
 	"github.com/signpost-index/signpost/announce/message"
 	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/assigner/internal/plan"
 	"github.com/signpost-index/signpost/internal/base/userinput"
 	"github.com/signpost-index/signpost/internal/cluster/roleops"
 	"github.com/signpost-index/signpost/internal/network/httpath"
@@ -18,12 +19,9 @@ import (
 // maxReturned limits the returned publishers that are accepted from one poll.
 const maxReturned = 1024
 
-// requestForget is the deletionRequest for expired publishers. Each request names the role that the member has reported.
+// requestForget tells a member to forget expired publishers. Its results are those of call.Do.
+// Each request names the role that the member has reported.
 func requestForget(ctx context.Context, m Seen, publishers []peer.ID) ([]error, error) {
-	client, ok := m.Client.(admin.RangeKeeper)
-	if !ok {
-		return nil, admin.ErrNotSupported
-	}
 	requests := make([]roleops.Forget, len(publishers))
 	for i, id := range publishers {
 		requests[i].Publisher = id
@@ -31,12 +29,23 @@ func requestForget(ctx context.Context, m Seen, publishers []peer.ID) ([]error, 
 			requests[i].Since = role.Since
 		}
 	}
-	done, err := client.Forget(ctx, requests)
+	done, err := m.Client.Forget(ctx, requests)
 	return outcomesOf(publishers, done), err
 }
 
 // HasExpired reports whether an indexer has found a publisher to be unresponsive for so long that no lookup depends on its replica.
 func HasExpired(r *admin.PublisherRole) bool { return r.Expiry == roleops.ExpiryDue }
+
+// voteOf returns an indexer's opinion on forgetting a publisher.
+func voteOf(r *admin.PublisherRole) plan.Vote {
+	switch r.Expiry {
+	case roleops.ExpiryDue:
+		return plan.VoteDue
+	case roleops.ExpiryEmpty:
+		return plan.VoteEmpty
+	}
+	return plan.VoteKeep
+}
 
 // hasExpiredInPool reports whether the members that keep a publisher respond and agree to forget it. It ignores lost members, which
 // cannot vote.
@@ -49,8 +58,7 @@ func hasExpiredInPool(members []Seen, publisher peer.ID) (expired bool) {
 		if role == nil {
 			continue
 		}
-		agrees := HasExpired(role) || role.Expiry == roleops.ExpiryEmpty
-		if !m.Up || !agrees {
+		if !m.Up || voteOf(role) == plan.VoteKeep {
 			return false
 		}
 		expired = expired || HasExpired(role)
@@ -62,11 +70,13 @@ func hasExpiredInPool(members []Seen, publisher peer.ID) (expired bool) {
 // may be nil.
 func newlyReturned(old, f *Facts) (announces []message.Announce) {
 	for _, o := range f.returned[:min(len(f.returned), maxReturned)] {
-		isSame := func(earlier admin.Offer) bool { return earlier.Publisher == o.Publisher && earlier.Mark == o.Mark }
+		isSame := func(earlier admin.ReturnedPublisher) bool {
+			return earlier.Publisher == o.Publisher && earlier.Head == o.Head
+		}
 		if old != nil && slices.ContainsFunc(old.returned, isSame) {
 			continue
 		}
-		head, err := userinput.CID(o.Mark)
+		head, err := userinput.CID(o.Head)
 		if err == nil && o.Publisher.Validate() == nil {
 			publisher := peer.AddrInfo{ID: o.Publisher, Addrs: httpath.Parse(o.Addrs)}
 			announces = append(announces, message.Announce{Publisher: publisher, Head: head})

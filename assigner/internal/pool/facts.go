@@ -12,8 +12,10 @@ import (
 	"github.com/signpost-index/signpost/internal/base/wait"
 	"github.com/signpost-index/signpost/internal/cluster/fullness"
 	"github.com/signpost-index/signpost/internal/cluster/poolpolicy"
-	"github.com/signpost-index/signpost/internal/replicas/branch"
+	"github.com/signpost-index/signpost/internal/cluster/roleops"
+	"github.com/signpost-index/signpost/internal/content/segment"
 	"github.com/signpost-index/signpost/internal/replicas/holdings"
+	"github.com/signpost-index/signpost/internal/replicas/placement"
 )
 
 // StaleAfter is how long an indexer keeps a publisher from which it has never fetched an ad. After that time, the
@@ -45,16 +47,12 @@ type Facts struct {
 	cursor         string            // for the next request for changes; empty if the indexer does not report changes
 	Preferred      []peer.ID         // publishers with content here, but not assigned here; sorted
 	Unassigned     *admin.Unassigned // content that belongs to no publisher assigned to the indexer; may be nil
-	returned       []admin.Offer     // admin.Roles.Returned
-	rolesReadAt    time.Time         // when Roles was read
-	preferredStale bool              // the last attempt to read Preferred failed
+	returned       []admin.ReturnedPublisher
+	rolesReadAt    time.Time // when Roles was read
+	preferredStale bool      // the last attempt to read Preferred failed
 	// emptySince records when the indexer got each publisher for which it has no ads yet. The times are on the
 	// assigner's clock; see dateEmptyRoles.
 	emptySince map[peer.ID]time.Time
-	// branches records whether this indexer is on the same branch of each chain as the members that are unavailable or
-	// leaving.
-	branches branch.Known
-	history  roleHistory // see earlier.go
 	// mappedReplicas is admin.MappedMember.Replicas, if the state comes from a pool map. trackRestoreLoss sets it too.
 	mappedReplicas int
 }
@@ -73,7 +71,13 @@ func (f *Facts) Applies(policy *poolpolicy.Policy) bool {
 }
 
 // Domain returns the indexer's failure domain.
-func (f *Facts) Domain() holdings.Domain { return holdings.DomainOf(f.ID, f.Node.Zone) }
+func (f *Facts) Domain() placement.Domain { return placement.DomainOf(f.ID, f.Node.Zone) }
+
+// IsDamaged reports whether the indexer may have lost content.
+func (f *Facts) IsDamaged() bool { return f.Node.Damaged || f.Node.LostShare > 0 }
+
+// HasSecret reports whether the indexer has an index secret, without which it shares no logs.
+func (f *Facts) HasSecret() bool { return f.Node.SecretID != "" && f.Node.SecretID != roleops.NoSecret }
 
 // Resting reports whether the indexer is shutting down, or is briefly frozen for maintenance. Like an indexer that is down, it keeps its
 // publishers until the grace period ends.
@@ -82,11 +86,6 @@ func (f *Facts) Resting(now time.Time, grace time.Duration) bool {
 		return now.Before(f.awayUntil.Add(grace))
 	}
 	return f.Node.FrozenBy == admin.FrozenByMaintenance && now.Before(f.HeldUntil.Add(grace))
-}
-
-// end returns the point up to which the indexer stores the chain of r's publisher.
-func (f *Facts) end(r *admin.PublisherRole) branch.End {
-	return branch.EndOf(f.ID, r.Ranges, r.Mark, r.Passed, r.Height).WithBeyond(r.BeyondGap)
 }
 
 // Same reports whether two states of an indexer are equivalent for planning and for the pool map. Differences in load are ignored.
@@ -105,10 +104,7 @@ func (f *Facts) Same(g *Facts) bool {
 				return a.Publisher == b.Publisher && a.Role == b.Role && a.Log.Outline() == b.Log.Outline()
 			}
 			return a.Publisher == b.Publisher && a.Role == b.Role && (a.Unsure == b.Unsure || !f.Frozen) && a.Continued == b.Continued &&
-				a.Filling == b.Filling && slices.Equal(a.Ranges, b.Ranges) && slices.Equal(a.LeansOn, b.LeansOn) &&
-				slices.Equal(a.OffChainParts, b.OffChainParts) && slices.Equal(a.Spans, b.Spans) && slices.Equal(a.Borrowed, b.Borrowed) &&
-				a.UnfilledTo == b.UnfilledTo && slices.Equal(holdings.OrderOf(a.Layout), holdings.OrderOf(b.Layout)) &&
-				slices.Equal(holdings.UnobtainableOf(a.Layout), holdings.UnobtainableOf(b.Layout))
+				a.Log == b.Log
 		})
 }
 
@@ -140,41 +136,58 @@ func (f *Facts) dateEmptyRoles(previous *Facts, now time.Time) {
 	}
 }
 
-// hasNoAds reports whether an indexer has neither advertisements nor content for a role. The other members may rely on a holder's ranges,
-// so it must also list none.
+// hasNoAds reports whether an indexer is known to have neither advertisements nor content for a role.
 func hasNoAds(r *admin.PublisherRole) bool {
-	listsContent := len(r.Ranges)+len(r.Spans) > 0 || r.Above > 0 || r.OffChain || r.Filling
-	if r.Log != nil && len(r.Log.Segments) > 0 {
-		return false
-	}
-	isEmptyHolder := r.Role == admin.RoleHolder && !listsContent
-	return (r.Role == admin.RoleOwner || isEmptyHolder) && r.Mark == "" && r.Pending == 0 && r.Multihashes == 0
+	hasSegments := r.Log != nil && (len(r.Log.Segments) > 0 || r.Log.IsUnnamed)
+	return !hasSegments && !r.Unsure && r.Mark == "" && r.Pending == 0 && r.Multihashes == 0
 }
 
 // Held converts the indexer's roles to the planner's representation.
 func (f *Facts) Held(now time.Time) []plan.Held {
 	hs := make([]plan.Held, 0, len(f.Roles))
 	for _, r := range f.Roles {
-		h := plan.HeldOf(r, f.Plain)
+		h := heldOf(r)
 		since, empty := f.emptySince[r.Publisher]
 		h.Stale = empty && now.Sub(since) > StaleAfter
-		if earlier := f.earlierReport(r); earlier != nil {
-			h.Earlier = new(plan.HeldOf(earlier, f.Plain))
-		}
 		hs = append(hs, h)
 	}
 	return hs
 }
 
-// Replica converts one of the member's roles to the input of holdings.Compare. It includes no information about branches.
+// heldOf converts one role. It does not set Stale.
+func heldOf(r *admin.PublisherRole) plan.Held {
+	h := plan.Held{
+		Publisher: r.Publisher, IsOwner: r.Role == admin.RoleOwner, Since: r.Since, Vote: voteOf(r),
+		Load: r.MultihashesPerSecond, Weight: r.RateWeight,
+		Unproven: r.Height == 0 && r.Pending == 0, Excluded: r.Obstacles.Denied || r.Obstacles.Blocked,
+		Chain: plan.ChainProgress{
+			Continued: r.Continued, Mark: r.Mark, Height: r.Height, Pending: r.Pending,
+			IsEmpty: hasNoAds(r), IsCurrent: isCurrent(r), IsStalled: isStalled(r),
+		},
+	}
+	if r.Log != nil {
+		h.Log, h.HasLog, h.IsReader = r.Log.Report, true, r.Log.Duty == placement.Read
+	} else if h.IsOwner {
+		h.Log.Role = segment.Owner
+	}
+	return h
+}
+
+// isCurrent reports whether an indexer knows at least one advertisement of a publisher, and has applied all that it knows.
+func isCurrent(r *admin.PublisherRole) bool {
+	return r.Mark != "" && r.Pending == 0 && r.Gaps == 0 && !r.Unsure
+}
+
+// isStalled reports whether an indexer cannot or may not reach a publisher.
+func isStalled(r *admin.PublisherRole) bool { return r.Obstacles.Unreachable || r.Obstacles.Denied }
+
+// Replica converts one of the member's roles to the input of holdings.Compare.
 func (s *Seen) Replica(r *admin.PublisherRole) holdings.Replica {
 	f := s.Facts
-	ix := plan.Indexer{
-		ID: f.ID, Zone: f.Node.Zone, Reachable: !s.Missing, Frozen: f.Frozen && !s.Resting, Plain: f.Plain,
-		Damaged: f.Node.Damaged || f.Node.LostShare > 0, Compares: f.Node.Compares,
+	return holdings.Replica{
+		CoveredPublisher: &admin.CoveredPublisher{Publisher: r.Publisher, Role: r.Role, Log: r.Log, Unsure: r.Unsure},
+		Indexer:          f.ID, Zone: f.Node.Zone, Frozen: f.Frozen && !s.Resting, Unavailable: s.Missing, Damaged: f.IsDamaged(),
 	}
-	h := plan.HeldOf(r, f.Plain)
-	return plan.ReplicaOf(&ix, &h)
 }
 
 // HidesContent reports whether an indexer hides some of a publisher's content, because of its policy or because the
@@ -214,23 +227,14 @@ func FactsOf(m admin.MappedMember) *Facts {
 	roles := make([]admin.PublisherRole, 0, len(m.Publishers))
 	for _, p := range m.Publishers {
 		roles = append(roles, admin.PublisherRole{
-			Publisher:     p.Publisher,
-			Role:          p.Role,
-			Log:           p.Log,
-			Continued:     p.Continued,
-			Ranges:        p.Ranges,
-			Spans:         p.Spans,
-			Filled:        p.Filled,
-			Borrowed:      p.Borrowed,
-			Layout:        p.Layout,
-			Mark:          p.Mark,
-			Height:        p.Height,
-			LeansOn:       p.LeansOn,
-			Addr:          p.Addr,
-			OffChain:      p.OffChain,
-			OffChainParts: p.OffChainParts,
-			Top:           p.Top,
-			Unsure:        p.Unsure || m.Plain,
+			Publisher: p.Publisher,
+			Role:      p.Role,
+			Log:       p.Log,
+			Continued: p.Continued,
+			Mark:      p.Mark,
+			Height:    p.Height,
+			Addr:      p.Addr,
+			Unsure:    p.Unsure || p.Log == nil, // the map is of an older release, or the indexer is Plain
 		})
 	}
 	f.SetRoles(roles)
@@ -261,27 +265,14 @@ func (f *Facts) Mapped(adminURL string) admin.MappedMember {
 // mappedRole converts one of the indexer's roles to an entry of the pool map.
 func (f *Facts) mappedRole(r *admin.PublisherRole) admin.MappedPublisher {
 	p := admin.MappedPublisher{
-		Publisher:     r.Publisher,
-		Role:          r.Role,
-		Log:           r.Log,
-		Continued:     r.Continued,
-		Ranges:        r.Ranges,
-		Spans:         r.Spans,
-		Filled:        r.Filled,
-		Borrowed:      r.Borrowed,
-		Mark:          r.Mark,
-		Height:        r.Height,
-		Top:           r.Top,
-		Unsure:        r.Unsure,
-		LeansOn:       r.LeansOn,
-		Addr:          r.Addr,
-		OffChain:      r.OffChain,
-		OffChainParts: r.OffChainParts,
-	}
-	if r.Role == admin.RoleHolder && len(r.Spans) > 0 {
-		p.Layout = r.Layout
-	} else if order := holdings.OrderOf(r.Layout); len(order) > 0 {
-		p.Layout = &admin.Layout{Order: order}
+		Publisher: r.Publisher,
+		Role:      r.Role,
+		Log:       r.Log,
+		Continued: r.Continued,
+		Mark:      r.Mark,
+		Height:    r.Height,
+		Unsure:    r.Unsure,
+		Addr:      r.Addr,
 	}
 	if f.Plain {
 		p.Mark = "" // omit the checkpoint, which a reader of the map would mistake for current progress

@@ -75,7 +75,7 @@ func (l *LostMembers) add(f *Facts, now time.Time) {
 	if l.registry.byID(f.ID) != nil || l.givenUp(f.ID) {
 		return
 	}
-	roles := l.missingRoles(l.registry.snapshots(now), f, true)
+	roles := l.missingRoles(l.registry.snapshots(now), f)
 	if len(roles) == 0 {
 		return
 	}
@@ -220,7 +220,7 @@ func (l *LostMembers) DropReplaced(now time.Time) {
 			l.Drop(m.ID(), "an operator removed it")
 			continue
 		}
-		missing := l.missingRoles(members, m.Facts, true)
+		missing := l.missingRoles(members, m.Facts)
 		if len(missing) == 0 {
 			l.Drop(m.ID(), "other indexers have its content")
 		} else if !slices.ContainsFunc(missing, isAwaited) {
@@ -237,28 +237,20 @@ func (l *LostMembers) Missed(id peer.ID, now time.Time) int {
 	if n == nil {
 		return 0
 	}
-	return len(l.missingRoles(l.registry.snapshots(now), n.facts, !n.up()))
+	return len(l.missingRoles(l.registry.snapshots(now), n.facts))
 }
 
 // missingRoles finds the publishers for which some content is only on the departed indexer, and returns that indexer's
 // roles for them. It is also used for an indexer that is about to leave.
-//
-// If requireSameBranch is true, another member's content counts only if that member is known to be on the same branch
-// of the chain as the departed indexer. The pool normally compares branches only after an indexer has become
-// unavailable.
-func (l *LostMembers) missingRoles(members []Seen, departed *Facts, requireSameBranch bool) (roles []admin.PublisherRole) {
+func (l *LostMembers) missingRoles(members []Seen, departed *Facts) (roles []admin.PublisherRole) {
 	others := slices.DeleteFunc(slices.Clone(members), func(m Seen) bool { return m.ID() == departed.ID })
 	sufficient := l.isLastReportSufficient(others, departed)
 	for _, r := range departed.Roles {
 		if departed.wasEmpty(r) || r.Obstacles.Deleted || HasExpired(r) {
 			continue
 		}
-		needed := r
-		if sufficient && departed.mappedReplicas > 1 {
-			needed = onlyRangesOfHolder(r)
-		}
 		mayHaveMore := !sufficient && (r.Role != admin.RoleHolder || !departed.Frozen)
-		if !replaces(others, departed, needed, requireSameBranch) || mayHaveMore && !hasCaughtUp(others, departed, r) {
+		if !replaces(others, departed, r) || mayHaveMore && !hasCaughtUp(others, departed, r) {
 			missing := *r
 			// Frontends would otherwise do without a role that lists no content.
 			missing.Unsure = r.Unsure || r.Mark == "" && departed.wasStarting(r)
@@ -270,13 +262,13 @@ func (l *LostMembers) missingRoles(members []Seen, departed *Facts, requireSameB
 
 // wasEmpty reports whether the indexer had no content for one of its roles.
 func (f *Facts) wasEmpty(r *admin.PublisherRole) bool {
-	listsContent := r.Unsure || r.Mark != "" || r.Multihashes > 0 || max(r.Height, r.Top) > 0 || r.Log != nil && r.Log.HasItems()
+	listsContent := r.Unsure || r.Mark != "" || r.Multihashes > 0 || r.Height > 0 || r.Log != nil && r.Log.HasItems()
 	return !f.rolesReadAt.IsZero() && !listsContent && !f.wasStarting(r)
 }
 
 // HoldsNothing reports whether the indexer gave up a publisher before it had any of its content.
 func (f *Facts) HoldsNothing(r *admin.PublisherRole) bool {
-	return r.Role == admin.RoleHolder && len(r.Ranges)+len(r.Spans) == 0 && r.Above == 0 && !r.OffChain && f.wasEmpty(r)
+	return r.Role == admin.RoleHolder && f.wasEmpty(r)
 }
 
 // wasStarting reports whether the indexer has probably ingested a chain after its last poll. That is the case if it had not failed to

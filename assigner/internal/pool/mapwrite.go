@@ -14,8 +14,7 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/internal/base/wait"
 	"github.com/signpost-index/signpost/internal/cluster/poolmap"
-	"github.com/signpost-index/signpost/internal/cluster/protocol"
-	"github.com/signpost-index/signpost/internal/replicas/holdings"
+	"github.com/signpost-index/signpost/internal/replicas/placement"
 )
 
 // This file writes the pool map to the indexers.
@@ -64,17 +63,16 @@ func newMapWriter(cfg *Config, registry *Registry, freshness *Freshness, lost *L
 
 // mapWriteProgress tracks the writes of the pool map to one member.
 type mapWriteProgress struct {
-	sentRoster string  // identifies the member list in the last pool map that was sent to the member
-	failure    failure // of the last write
-	// startedAtLastWrite is the start time that the indexer's process had when the pool map was last written. If the
-	// current start time differs, the indexer has restarted since then.
-	startedAtLastWrite time.Time
+	sentRoster   string  // identifies the member list in the last pool map that was sent to the member
+	storedRoster string  // the same for the last map that the member has accepted
+	failure      failure // of the last write
 }
 
 // mapRecipient is a member to which the pool map is sent.
 type mapRecipient struct {
 	member *Member
 	client Client
+	roster string // identifies the member list in the map
 }
 
 // encodedMap is a pool map together with its JSON encoding, which all recipients share. The map is either uncompressed,
@@ -205,10 +203,19 @@ func (mw *MapWriter) mapState() (outdated, failed bool) {
 	return outdated, failed
 }
 
-// hasUnmappedMember reports whether a responding member has not been sent the current member list.
-func (mw *MapWriter) hasUnmappedMember() bool {
-	outdated, _ := mw.mapState()
-	return outdated
+// introduce makes sure that a member has been sent the current member list, because it must know whom to ask for content. If the member
+// has that list, introduce does not wait for a write in progress, which an unresponsive member can prolong.
+func (mw *MapWriter) introduce(ctx context.Context, n *Member) {
+	mw.registry.mu.Lock()
+	isNeeded := n.facts != nil && !n.facts.Plain && n.mapWrite.storedRoster != mw.memberListKey()
+	mw.registry.mu.Unlock()
+	if !isNeeded {
+		return
+	}
+	mw.distributeMap(ctx, func() bool {
+		outdated, _ := mw.mapState()
+		return outdated
+	})
 }
 
 // DistributeMap writes the pool map to all responding indexers. A passive assigner writes none.
@@ -227,7 +234,6 @@ func (mw *MapWriter) distributeMap(ctx context.Context, needed func() bool) (sen
 	if active, _ := mw.cfg.Active(); !active || !mw.mapReader.mapsRead(time.Now()) || needed != nil && !needed() {
 		return 0, false
 	}
-	members := mw.registry.Members(time.Now())
 	m, written, targets := mw.NewMap(time.Now())
 	if len(targets) == 0 {
 		return 0, false
@@ -243,7 +249,6 @@ func (mw *MapWriter) distributeMap(ctx context.Context, needed func() bool) (sen
 	}
 	wg.Wait()
 	mw.cfg.Metrics.mapBytes.Set(float64(largest))
-	mw.noteMapped(members)
 	mw.written = written
 	return sent, true
 }
@@ -268,6 +273,9 @@ func (mw *MapWriter) writeMap(ctx context.Context, t mapRecipient, m *encodedMap
 	mw.registry.mu.Lock()
 	defer mw.registry.mu.Unlock()
 	t.member.mapWrite.failure.note(err)
+	if err == nil {
+		t.member.mapWrite.storedRoster = t.roster
+	}
 }
 
 // NewMap returns a new pool map, its description, and the members to send it to. In a large pool, only the first few members get the
@@ -288,10 +296,10 @@ func (mw *MapWriter) NewMap(now time.Time) (m admin.PoolMap, written writtenMap,
 	}
 	roster := mw.memberListKey()
 	var sameDomain, failing []mapRecipient
-	domains := make(map[holdings.Domain]bool)
+	domains := make(map[placement.Domain]bool)
 	for _, n := range mw.registry.members {
 		if n.facts == nil {
-			if protocol.Segments && !n.isDuplicate() {
+			if !n.isDuplicate() {
 				m.Unread++
 			}
 			continue
@@ -303,7 +311,7 @@ func (mw *MapWriter) NewMap(now time.Time) (m admin.PoolMap, written writtenMap,
 			continue
 		}
 		n.mapWrite.sentRoster = roster
-		t := mapRecipient{n, n.indexer}
+		t := mapRecipient{n, n.indexer, roster}
 		switch {
 		case n.mapWrite.failure.err != nil:
 			failing = append(failing, t)
@@ -326,33 +334,4 @@ func (mw *MapWriter) mapped(n *Member, f *Facts, now time.Time) admin.MappedMemb
 	m.AwayUntil = wait.Rebase(m.AwayUntil, now)
 	m.Draining = mw.cfg.Requests.Current().Drained(m.ID)
 	return m
-}
-
-// noteMapped records that a pool map which lists the given members has been sent to the indexers.
-func (mw *MapWriter) noteMapped(members []Seen) {
-	mw.registry.mu.Lock()
-	defer mw.registry.mu.Unlock()
-	for _, m := range members {
-		if n := mw.registry.byID(m.ID()); n != nil && m.Up {
-			n.mapWrite.startedAtLastWrite = m.Facts.Node.Started
-		}
-	}
-}
-
-// hasUnmappedOffChain reports whether the pool map must be written before an assignment. That is the case if both of
-// these are true:
-//
-//   - Some member has content that cannot be fetched from the publisher, such as an import or the part of a chain behind a gap.
-//   - Some member has started or restarted since the pool map was last written.
-//
-// The map tells a new owner which indexers it can copy a publisher's content from. Without the map, the new owner would
-// only fetch the chain from the publisher, and would miss that content.
-func (mw *MapWriter) hasUnmappedOffChain() bool {
-	mw.registry.mu.Lock()
-	defer mw.registry.mu.Unlock()
-	unmapped := func(n *Member) bool { return n.up() && !n.mapWrite.startedAtLastWrite.Equal(n.facts.Node.Started) }
-	hasOffChain := func(n *Member) bool {
-		return n.up() && slices.ContainsFunc(n.facts.Roles, func(r *admin.PublisherRole) bool { return r.OffChain || r.Gaps > 0 })
-	}
-	return slices.ContainsFunc(mw.registry.members, unmapped) && slices.ContainsFunc(mw.registry.members, hasOffChain)
 }

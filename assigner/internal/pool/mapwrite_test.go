@@ -16,6 +16,7 @@ import (
 	"github.com/multiformats/go-multihash"
 
 	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/assigner/internal/roletest"
 	"github.com/signpost-index/signpost/internal/cluster/poolmap"
 )
 
@@ -36,9 +37,9 @@ func TestMapOfALargePool(t *testing.T) {
 			at := (n + replica*(1+n/indexers%(indexers-1))) % indexers
 			roles[at] = append(roles[at], admin.PublisherRole{
 				Publisher: peer.ID(hash("publisher", n)), Role: admin.RoleOwner, Height: uint64(n),
-				Ranges: []admin.Range{{From: cid.NewCidV1(cid.DagJSON, hash("handoff", n)).String()}},
-				Mark:   cid.NewCidV1(cid.DagJSON, hash("mark", n)).String(),
-				Addr:   fmt.Sprintf("/dns4/publisher-%d.example.com/tcp/443/https", n),
+				Log:  roletest.Owner("", uint64(n+1)).Log,
+				Mark: cid.NewCidV1(cid.DagJSON, hash("mark", n)).String(),
+				Addr: fmt.Sprintf("/dns4/publisher-%d.example.com/tcp/443/https", n),
 			})
 		}
 	}

@@ -15,7 +15,7 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/assigner/internal/plan"
 	"github.com/signpost-index/signpost/internal/base/wait"
-	"github.com/signpost-index/signpost/internal/cluster/fullness"
+	"github.com/signpost-index/signpost/internal/cluster/roleops"
 	"github.com/signpost-index/signpost/internal/replicas/holdings"
 	"github.com/signpost-index/signpost/internal/replicas/judge"
 )
@@ -111,6 +111,11 @@ func (n *Member) acceptsSteps(now time.Time) bool {
 	return n.up() && !now.Before(n.steps.backoffUntil) && !n.poll.slow(now) && !n.crashes.Looping(now) && !n.unwritable()
 }
 
+// isOnlySlow reports whether nothing is known to be wrong with n, except that its current poll takes long.
+func (n *Member) isOnlySlow(now time.Time, grace time.Duration) bool {
+	return n.up() && n.poll.slow(now) && !n.crashes.Looping(now) && !n.unwritable() && !n.facts.Resting(now, grace)
+}
+
 // lost reports whether n has been down, unwritable or in a crash loop for so long that the planner disregards its content.
 func (n *Member) lost(now time.Time, grace time.Duration) bool {
 	at := n.lostAt(now, grace)
@@ -144,10 +149,6 @@ func (n *Member) lostAt(now time.Time, grace time.Duration) time.Time {
 		// holdings.ReliedOn. During that time, they do not require the indexer if other indexers seem to have its
 		// content. Declaring the indexer lost would give its publishers to new owners, so wait until the report has
 		// expired.
-		//
-		// This is a second safeguard. If a publisher has restarted its chain, a new owner has a complete chain without
-		// the old content. Frontends normally detect that case (see package branch), but they compare only heights if
-		// they cannot query the new owner about ads or do not know the frozen indexer's newest ad.
 		for _, relied := range []time.Time{f.HeldUntil, since.Add(holdings.ReliedOn)} {
 			if relied.After(at) {
 				at = relied
@@ -169,12 +170,13 @@ func (n *Member) view(now time.Time, grace time.Duration) plan.Indexer {
 		ID:          f.ID,
 		Zone:        f.Node.Zone,
 		Reachable:   n.acceptsSteps(now),
+		Slow:        n.isOnlySlow(now, grace),
 		Frozen:      f.Frozen,
 		Standby:     n.Standby,
 		Lost:        n.lost(now, grace),
 		IsGone:      n.lostDisk,
 		Plain:       f.Plain,
-		SecretID:    f.Node.SecretID,
+		HasNoSecret: f.Node.SecretID == roleops.NoSecret,
 		Preferred:   f.Preferred,
 		Presets:     n.Preset,
 		Spent:       slices.Collect(maps.Keys(n.steps.spent)),
@@ -182,28 +184,20 @@ func (n *Member) view(now time.Time, grace time.Duration) plan.Indexer {
 		Stored:      f.Node.StoredBytes,
 		SegmentRoom: f.Node.SegmentRoom,
 		Lag:         f.Node.PendingAds,
-		Damaged:     f.Node.Damaged || f.Node.LostShare > 0,
-		Compares:    f.Node.Compares,
+		Damaged:     f.IsDamaged(),
 	}
-	if volume, ok := fullness.Tightest(f.Node); ok {
-		ix.Used = volume.IndexBytes
+	if f.HasSecret() {
+		ix.SecretID = f.Node.SecretID
 	}
 	if f.Resting(now, grace) {
-		ix.Frozen, ix.Reachable, ix.Resting = false, false, true
+		ix.Frozen, ix.Reachable = false, false
 	}
 	ix.Full = ix.Frozen && judge.IsOutOfSpace(f.Node.FrozenBy)
-	ix.Crashing = n.crashes.Looping(now)
-	ix.Unwritable = n.up() && n.unwritable()
 	for publisher, r := range n.steps.refused {
-		switch {
-		case !now.Before(r.until):
-		case r.onlyFills:
-			ix.RefusedFills = append(ix.RefusedFills, publisher)
-		default:
+		if now.Before(r.until) {
 			ix.Refused = append(ix.Refused, publisher)
 		}
 	}
-	slices.Sort(ix.RefusedFills)
 	for publisher, u := range n.steps.underway {
 		if plan.Gives(u.Kind) && !n.shouldStopWaiting(u, now) && !f.owns(publisher) {
 			ix.Expected = append(ix.Expected, publisher)

@@ -28,7 +28,7 @@ func NewMetrics(reg prometheus.Registerer) *Metrics {
 	return &Metrics{
 		steps: factory.NewCounterVec(prometheus.CounterOpts{
 			Name: "signpost_assigner_steps_total",
-			Help: "Steps that the assigner sent to indexers, by step (assign, handoff, close, backfill, release) and result. " +
+			Help: "Steps that the assigner sent to indexers, by step (assign, handoff, release) and result. " +
 				"If refused or no_answer grows, signpost pool events shows the steps and the causes.",
 		}, []string{"step", "result"}),
 		spentHandoffs: factory.NewCounter(prometheus.CounterOpts{

@@ -98,10 +98,6 @@ func lacksOwners(own PublisherSet, members []Seen, homeless []peer.ID, replicati
 
 // requestOwnShare sends the request to one member. The planner reopens the own publishers that do not fit in it.
 func (p *Planner) requestOwnShare(ctx context.Context, m Seen, own PublisherSet) error {
-	user, ok := m.Client.(admin.RangeKeeper)
-	if !ok {
-		return errors.ErrUnsupported
-	}
 	open := []peer.ID{}
 	for _, r := range m.Facts.Roles {
 		if r.Role == admin.RoleOwner && own.Contains(r.Publisher) && len(open) < admin.MaxBatch {
@@ -110,7 +106,7 @@ func (p *Planner) requestOwnShare(ctx context.Context, m Seen, own PublisherSet)
 	}
 	ctx, cancel := context.WithTimeout(ctx, p.cfg.CallTimeout)
 	defer cancel()
-	_, err := user.UseOwnShare(ctx, open)
+	_, err := m.Client.UseOwnShare(ctx, open)
 	p.registry.mu.Lock()
 	defer p.registry.mu.Unlock()
 	if n := p.registry.byID(m.ID()); n != nil {

@@ -3,7 +3,6 @@ package pool
 import (
 	"context"
 	"log/slog"
-	"sync/atomic"
 	"time"
 
 	"github.com/libp2p/go-libp2p/core/peer"
@@ -11,20 +10,17 @@ import (
 
 	"github.com/signpost-index/signpost/assigner/internal/events"
 	"github.com/signpost-index/signpost/assigner/internal/plan"
-	"github.com/signpost-index/signpost/internal/base/invariants"
 	"github.com/signpost-index/signpost/internal/base/wait"
 )
 
 // Planner connects the pure functions of package plan to the pool. It builds their input from the members (view.go), passes the
-// steps to the Executor, and keeps the last plan. It also tracks the progress of drains (leaving.go) and cleanups (cleanup.go), and
+// steps to the Executor, and keeps the last plan. It also tracks the progress of drains (leaving.go), and
 // detects when no new plan is needed (settled.go).
 type Planner struct {
 	cfg      *Config
 	registry *Registry
 	executor *Executor
-	// cleaning is true while plans should delete surplus replicas. Clean sets it.
-	cleaning       atomic.Bool
-	relocations    relocations
+
 	recordFailures wait.Streak // used only by Plan
 
 	// Registry.mu guards the fields below.
@@ -32,15 +28,11 @@ type Planner struct {
 	last     plan.Decision       // the last plan
 	inputs   planInputs          // of the last plan
 	discards map[peer.ID]discard // by publisher
-
-	extending []peer.ID // the publishers whose empty ranges are being extended; see suspendPlanning
 }
 
 func newPlanner(cfg *Config, registry *Registry, executor *Executor) *Planner {
 	moves := rate.NewLimiter(rate.Every(time.Hour/time.Duration(max(cfg.Moves, 1))), max(cfg.Moves/60, 1))
-	p := &Planner{cfg: cfg, registry: registry, executor: executor, moves: moves, discards: make(map[peer.ID]discard)}
-	p.relocations.surveys = make(chan chan<- Duplicates, 1)
-	return p
+	return &Planner{cfg: cfg, registry: registry, executor: executor, moves: moves, discards: make(map[peer.ID]discard)}
 }
 
 // Plan computes a plan and dispatches its steps.
@@ -58,28 +50,23 @@ func (p *Planner) Plan(now time.Time) {
 		v = p.plannerInput(now)
 		d = plan.Decide(v)
 	}
-	p.advanceCleanup(v, d.Steps, now)
-	d.Steps = p.withCleanup(v, d.Steps)
-	if invariants.Fatal() {
-		if err := plan.Check(v, d.Steps); err != nil {
-			panic(err)
-		}
-	}
 	p.Dispatch(d, now)
+	empty := isEmpty(v, d)
 	p.registry.mu.Lock()
 	defer p.registry.mu.Unlock()
-	p.inputs.empty = isEmpty(v, d)
+	p.inputs.empty = empty
 }
 
-// Dispatch passes the steps of a plan to the Executor, and records the plan as the most recent one.
+// Dispatch passes the steps and orders of a plan to the Executor, and records the plan as the most recent one.
 func (p *Planner) Dispatch(d plan.Decision, now time.Time) {
+	workload := WorkloadOf(d)
 	p.registry.mu.Lock()
 	defer p.registry.mu.Unlock()
-	moves := p.executor.enqueue(d.Steps, now)
-	p.executor.setOrders(p.withDiscards(d.Orders))
-	for range moves {
+	for range p.executor.enqueue(d.Steps, now) {
 		p.moves.AllowN(now, 1)
 	}
+	p.executor.setOrders(p.withDiscards(p.registry.ordersOf(d)))
+	p.noteWorkload(workload, now)
 	p.noteOutcome(d, now)
 }
 
@@ -90,12 +77,11 @@ func (p *Planner) noteOutcome(d plan.Decision, now time.Time) {
 			p.cfg.Events.Add(events.Event{
 				Kind:    EventStuck,
 				Indexer: id,
-				Text:    "the drain cannot finish: it waits for " + DescribeWait(d.Waits[id], p.registry.snapshots(now)),
+				Text:    "the drain cannot finish: it waits for " + p.DescribeDrain(id, d.Waits[id], p.registry.snapshots(now)),
 			})
 		}
 	}
 	p.last = d
-	p.noteWorkload(d.Workload, now)
 	p.noteLeaving(d, now)
 	states := make(map[State]int, len(p.registry.members))
 	for _, n := range p.registry.members {

@@ -9,7 +9,6 @@ import (
 
 	"github.com/signpost-index/signpost/internal/base/text"
 	"github.com/signpost-index/signpost/internal/base/wait"
-	"github.com/signpost-index/signpost/internal/replicas/branch"
 )
 
 const (
@@ -35,7 +34,6 @@ type Poller struct {
 	mapReader  *MapReader
 	replicator *Replicator
 	executor   *Executor
-	planner    *Planner
 }
 
 // pollProgress tracks the polls of one member. At most one of them is in progress at a time.
@@ -93,7 +91,7 @@ func (p *Poller) pollLoop(ctx context.Context, n *Member) {
 }
 
 // PollNow polls the member with the given admin URL, and waits for the result for at most slowPoll. It does nothing if there is no
-// such member, or if the member's current poll is already slow. It is no evidence that the member works; see Guard.
+// such member, or if the member's current poll is already slow. It is no evidence that the member works.
 func (p *Poller) PollNow(ctx context.Context, adminURL string) {
 	p.registry.mu.Lock()
 	i := slices.IndexFunc(p.registry.members, func(n *Member) bool { return !n.lostDisk && text.Host(n.Admin) == text.Host(adminURL) })
@@ -136,13 +134,7 @@ func (p *Poller) Poll(ctx context.Context, n *Member) time.Duration {
 			p.cfg.OnReturned(announce)
 		}
 	}
-	if w, ok := ix.(branch.Witness); ok && err == nil && !f.Plain {
-		p.readBranches(ctx, w, old, f)
-	}
 	now := time.Now()
-	if err == nil {
-		f.continueHistory(old, started)
-	}
 	p.cfg.Metrics.pollSeconds.Observe(now.Sub(started).Seconds())
 	return p.FinishPoll(n, seq, f, err, now)
 }

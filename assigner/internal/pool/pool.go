@@ -6,8 +6,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/libp2p/go-libp2p/core/peer"
-
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/internal/base/text"
 	"github.com/signpost-index/signpost/internal/base/wait"
@@ -25,7 +23,6 @@ type Pool struct {
 	Replicator *Replicator
 	Marks      *ReplicationMarks
 	MapWriter  *MapWriter
-	Guard      *Guard
 	Executor   *Executor
 	Planner    *Planner
 	Poller     *Poller
@@ -49,10 +46,9 @@ func New(config Config) *Pool {
 	p.Replicator = newReplicator(cfg, registry, p.MapReader)
 	p.Marks = &ReplicationMarks{cfg: cfg, registry: registry, mapReader: p.MapReader}
 	p.MapWriter = newMapWriter(cfg, registry, p.Freshness, p.Lost, p.MapReader)
-	p.Guard = &Guard{cfg: cfg, registry: registry, deleting: make(map[peer.ID]bool)}
-	p.Executor = &Executor{cfg: cfg, registry: registry, mapWriter: p.MapWriter, guard: p.Guard}
+	p.Executor = &Executor{cfg: cfg, registry: registry, mapWriter: p.MapWriter}
 	p.Planner = newPlanner(cfg, registry, p.Executor)
-	p.Executor.recheck = p.Planner.recheckReleases
+	p.Executor.recheck = p.Planner.plannedReleases
 	p.Poller = &Poller{
 		cfg:        cfg,
 		reader:     &factsReader{cfg: cfg},
@@ -63,7 +59,6 @@ func New(config Config) *Pool {
 		mapReader:  p.MapReader,
 		replicator: p.Replicator,
 		executor:   p.Executor,
-		planner:    p.Planner,
 	}
 	return p
 }

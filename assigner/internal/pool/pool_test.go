@@ -12,6 +12,7 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/assigner/internal/events"
 	"github.com/signpost-index/signpost/assigner/internal/intents"
+	"github.com/signpost-index/signpost/assigner/internal/roletest"
 )
 
 // newPool returns an empty pool of an active assigner.
@@ -71,7 +72,7 @@ func TestPoolReportsForgottenLostIndexers(t *testing.T) {
 		p.Registry.mu.Lock()
 		defer p.Registry.mu.Unlock()
 		f := &Facts{ID: peer.ID(fmt.Sprint("indexer ", i))}
-		f.SetRoles([]admin.PublisherRole{{Publisher: peer.ID(fmt.Sprint("publisher ", i)), Role: admin.RoleOwner, Ranges: []admin.Range{{}}, Mark: "ad", Height: 1}})
+		f.SetRoles([]admin.PublisherRole{roletest.Owner(peer.ID(fmt.Sprint("publisher ", i)), 1)})
 		p.Lost.add(f, time.Now())
 	}
 	for i := range many {
@@ -90,7 +91,7 @@ func TestPollThatEndsAfterARemovalDoesNotDropTheLostMember(t *testing.T) {
 	p, now := newPool(), time.Now()
 	p.SetMembers([]Connected{{PoolMember: admin.PoolMember{Admin: "http://a"}}}, now)
 	f := &Facts{ID: "indexer"}
-	f.SetRoles([]admin.PublisherRole{{Publisher: "publisher", Role: admin.RoleOwner, Ranges: []admin.Range{{}}, Mark: "ad", Height: 1}})
+	f.SetRoles([]admin.PublisherRole{roletest.Owner("publisher", 1)})
 	recordPoll(p, "http://a", f, nil, now)
 	n := p.Registry.At("http://a")
 	seq, _, _, _ := p.Poller.StartPoll(n, now)

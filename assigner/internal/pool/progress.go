@@ -9,11 +9,10 @@ import (
 
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/assigner/internal/events"
-	"github.com/signpost-index/signpost/assigner/internal/plan"
 	"github.com/signpost-index/signpost/internal/base/text"
 )
 
-// This file measures the drains and repairs of a pool that has segments. The plan says how many bytes are left, and the targets how far
+// This file measures the drains and repairs of a pool. The plan says how many bytes are left, and the targets how far
 // their running copies have come.
 
 // Progress is how far a drain has come, or the copies to an indexer. An assigner counts from when it has first seen that work. The zero
@@ -72,13 +71,13 @@ func (g *gauge) observe(left uint64, isCopying bool, now time.Time) {
 type transferProgress struct{ drain, incoming gauge }
 
 // noteWorkload updates the progress of each member from a plan. The caller holds Registry.mu.
-func (p *Planner) noteWorkload(w plan.Workload, now time.Time) {
-	rest := make(map[plan.Route]float64) // the fraction of each route's bytes that has not arrived yet
+func (p *Planner) noteWorkload(w Workload, now time.Time) {
+	rest := make(map[route]float64) // the fraction of each route's bytes that has not arrived yet
 	incoming := make(map[peer.ID]uint64)
 	for _, t := range w.Transfers {
 		if n := p.registry.byID(t.Indexer); n != nil && t.Kind == admin.TransferCopy {
 			left := t.Bytes - min(copiedBytes(n.facts, t.From), t.Bytes)
-			rest[plan.Route{To: t.Indexer, From: t.From}] = float64(left) / float64(max(t.Bytes, 1))
+			rest[route{To: t.Indexer, From: t.From}] = float64(left) / float64(max(t.Bytes, 1))
 			incoming[t.Indexer] += left
 		}
 	}
@@ -89,7 +88,7 @@ func (p *Planner) noteWorkload(w plan.Workload, now time.Time) {
 		} else {
 			progress.incoming = gauge{}
 		}
-		drain, isDraining := w.Drains[id]
+		drain, isDraining := w.drains[id]
 		if !isDraining || len(n.facts.Roles) == 0 {
 			progress.drain = gauge{}
 			continue
@@ -98,8 +97,8 @@ func (p *Planner) noteWorkload(w plan.Workload, now time.Time) {
 			progress.drain.Bytes = storedBytes(n.facts) // what has enough other replicas is done from the start
 		}
 		left := drain.Bytes
-		for route, bytes := range drain.ByRoute {
-			left -= min(uint64(float64(bytes)*(1-rest[route])), left)
+		for r, bytes := range drain.ByRoute {
+			left -= min(uint64(float64(bytes)*(1-rest[r])), left)
 		}
 		progress.drain.observe(left, len(drain.ByRoute) > 0, now)
 	}
@@ -122,27 +121,6 @@ func storedBytes(f *Facts) (bytes uint64) {
 		}
 	}
 	return bytes
-}
-
-// catchingUpAbove is the lag in entries above which an owner is copying a log, instead of only keeping up with it.
-const catchingUpAbove = 4096
-
-// progressOfLogs is progressOfDrain for a pool that has segments.
-func progressOfLogs(draining *Member, members []Seen) drainProgress {
-	progress := drainProgress{publishers: len(draining.facts.Roles), copied: float64(draining.transfers.drain.DoneBytes)}
-	for _, m := range members {
-		for i := 0; m.Up && i < len(draining.facts.Roles); i++ {
-			had := draining.facts.Roles[i]
-			r := m.Facts.Role(had.Publisher)
-			if r == nil || r.Log == nil || had.Log == nil || r.Log.Behind(had.Log.Report) <= catchingUpAbove {
-				continue
-			}
-			for _, h := range r.Log.Segments {
-				progress.fetched += uint64(h.Applied)
-			}
-		}
-	}
-	return progress
 }
 
 // noteTransfers records an event for each copy and drop that a member has finished between its last poll and f.

@@ -17,14 +17,14 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/api/find"
 	"github.com/signpost-index/signpost/assigner/internal/announcetest"
+	"github.com/signpost-index/signpost/assigner/internal/roletest"
 )
 
 // TestFactsAreBounded checks that extreme or invalid values in an indexer's report are clamped or dropped.
 func TestFactsAreBounded(t *testing.T) {
 	f := new(Facts)
-	last := admin.Range{From: "last"}
 	f.SetRoles([]admin.PublisherRole{
-		{Publisher: "p", Role: admin.RoleOwner, Ranges: append(make([]admin.Range, 100_000), last), MultihashesPerSecond: 1e300, RateWeight: 1e300, LastError: strings.Repeat("é", 100_000)},
+		{Publisher: "p", Role: admin.RoleOwner, MultihashesPerSecond: 1e300, RateWeight: 1e300, LastError: strings.Repeat("é", 100_000)},
 		{Publisher: "p", Role: admin.RoleHolder},
 		{Publisher: "q", Role: "king", MultihashesPerSecond: -1, RateWeight: -1},
 	})
@@ -32,13 +32,13 @@ func TestFactsAreBounded(t *testing.T) {
 		t.Errorf("an error of %d bytes", n)
 	}
 	h := f.Held(time.Now())
-	if len(h) != 2 || len(h[0].Ranges) != maxRanges || h[0].Ranges[maxRanges-1] != last || h[0].Load != maxRate || h[0].Weight != 1 || h[1].Load != 0 || h[1].Weight != 0 {
-		t.Errorf("%d roles, %d ranges, rates %v %v, weights %v %v", len(h), len(h[0].Ranges), h[0].Load, h[1].Load, h[0].Weight, h[1].Weight)
+	if len(h) != 2 || h[0].Load != maxRate || h[0].Weight != 1 || h[1].Load != 0 || h[1].Weight != 0 {
+		t.Errorf("%d roles, rates %v %v, weights %v %v", len(h), h[0].Load, h[1].Load, h[0].Weight, h[1].Weight)
 	}
 }
 
 func TestCausePreservesError(t *testing.T) {
-	if err := WithCause(&sourceError{context.Canceled}); !errors.Is(err, context.Canceled) || resultOf(err) != refused {
+	if err := WithCause(admin.ErrFrozen); !errors.Is(err, admin.ErrFrozen) || resultOf(err) != refused {
 		t.Errorf("%v is not what it was", err)
 	}
 }
@@ -104,11 +104,11 @@ func TestProvidersGiveProgressOfPlainIndexer(t *testing.T) {
 	infos[2].Lag, infos[3].LastError = 3, "no entries"
 	newPool().Poller.reader.readCheckpoints(t.Context(), listing{infos: infos}, f)
 	for _, h := range f.Held(time.Now()) {
-		if h.Current != (h.Publisher == "p") || h.Unsure == (h.Publisher == "empty") {
+		if h.Chain.IsCurrent != (h.Publisher == "p") || f.Role(h.Publisher).Unsure || h.Chain.IsEmpty != (h.Publisher == "empty") {
 			t.Errorf("%s: %+v", string(h.Publisher), h)
 		}
-		if both := announcetest.Head("1").String() + " " + announcetest.Head("2").String(); h.Publisher == "p" && h.Mark != both {
-			t.Errorf("mark %q, want %q", h.Mark, both)
+		if both := announcetest.Head("1").String() + " " + announcetest.Head("2").String(); h.Publisher == "p" && h.Chain.Mark != both {
+			t.Errorf("mark %q, want %q", h.Chain.Mark, both)
 		}
 	}
 }
@@ -121,7 +121,7 @@ func TestStaleExcludesPublisherWithContent(t *testing.T) {
 		{Publisher: "never fetched", Role: admin.RoleOwner, Since: long},
 		{Publisher: "without a beginning", Role: admin.RoleOwner, Since: long, Gaps: 1, Multihashes: 7},
 		{Publisher: "never fetched, handed off", Role: admin.RoleHolder, Since: long},
-		{Publisher: "with a span", Role: admin.RoleHolder, Since: long, Spans: []admin.Range{{From: "a", To: "b"}}},
+		{Publisher: "with a segment", Role: admin.RoleHolder, Since: long, Log: roletest.WithSegments("", admin.RoleHolder, "+").Log},
 	})
 	f.dateEmptyRoles(nil, time.Now())
 	for _, h := range f.Held(time.Now()) {

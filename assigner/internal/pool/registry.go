@@ -13,7 +13,6 @@ import (
 	"github.com/signpost-index/signpost/internal/base/text"
 	"github.com/signpost-index/signpost/internal/base/wait"
 	"github.com/signpost-index/signpost/internal/content/segment"
-	"github.com/signpost-index/signpost/internal/replicas/holdings"
 )
 
 // Registry holds the list of members, and makes the snapshots of them ([Seen]) that other packages read. It makes no calls to
@@ -146,6 +145,7 @@ func (reg *Registry) snapshot(n *Member, now time.Time) Seen {
 		Steps: len(n.steps.underway), Leaving: n.leaving, Expected: reg.assumedRestartingUntil(n, now), Moved: n.movedID,
 	}
 	s.Drain, s.Incoming = n.transfers.drain.Progress, n.transfers.incoming.Progress
+	s.Slow = s.Up && n.poll.slow(now)
 	s.New = reg.discoveryLeft(n, now) > 0
 	s.Awaited = n.awaited(now, reg.cfg.Grace) && s.Expected.IsZero()
 	if s.Facts != nil {
@@ -192,10 +192,9 @@ func (reg *Registry) Find(adminURL string, id peer.ID) (Seen, bool) {
 	return Seen{}, false
 }
 
-// Awaits reports whether the member with this find URL keeps a publisher, and must process an advertisement at that height; see
-// holdings.MustProcess. The checkpoint of a member that is reapplying older removals does not show which of them it has applied. Awaits
-// is the argument of adstatus.Pool.Awaiting.
-func (reg *Registry) Awaits(find string, publisher peer.ID, height uint64, change segment.Name) bool {
+// Awaits reports whether the member with this find URL keeps a publisher, and has yet to apply the given entry of its log. Awaits is the
+// argument of adstatus.Pool.Awaiting.
+func (reg *Registry) Awaits(find string, publisher peer.ID, change segment.Name) bool {
 	reg.mu.Lock()
 	defer reg.mu.Unlock()
 	return slices.ContainsFunc(reg.members, func(n *Member) bool {
@@ -203,10 +202,7 @@ func (reg *Registry) Awaits(find string, publisher peer.ID, height uint64, chang
 			return false
 		}
 		role := n.facts.Role(publisher)
-		if role != nil && role.Log != nil {
-			return role.Log.Awaits(change)
-		}
-		return role != nil && (role.Following || holdings.MustProcess(role.Ranges, role.Height, height))
+		return role != nil && (role.Log == nil || role.Log.Awaits(change))
 	})
 }
 

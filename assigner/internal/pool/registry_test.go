@@ -4,19 +4,17 @@ import (
 	"testing"
 
 	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/assigner/internal/roletest"
 	"github.com/signpost-index/signpost/internal/content/segment"
 )
 
-// An owner that has taken over at height 50 has no content that an older removal affects, unless it has copied some from a lagging source.
-func TestStatusAwaitsAMemberThatReappliesRemovals(t *testing.T) {
-	for _, following := range []bool{false, true} {
-		n := &Member{PoolMember: admin.PoolMember{Find: "http://owner"}, facts: &Facts{ID: "owner"}}
-		n.facts.SetRoles([]admin.PublisherRole{{
-			Publisher: "publisher", Role: admin.RoleOwner, Ranges: []admin.Range{{From: "50"}}, Mark: "50", Height: 50, Following: following,
-		}})
-		reg := &Registry{members: []*Member{n}}
-		if got := reg.Awaits(n.Find, "publisher", 40, segment.Name{}); got != following {
-			t.Errorf("Following is %v: Awaits returns %v, want %v", following, got, following)
+func TestStatusAwaitsAMemberThatHasNotAppliedAChange(t *testing.T) {
+	n := &Member{PoolMember: admin.PoolMember{Find: "http://owner"}, facts: &Facts{ID: "owner"}}
+	n.facts.SetRoles([]admin.PublisherRole{roletest.Owner("publisher", 50)})
+	reg := &Registry{members: []*Member{n}}
+	for entry, want := range map[uint32]bool{50: false, 51: true} {
+		if got := reg.Awaits(n.Find, "publisher", segment.Name{Segment: roletest.Segment(1), N: entry}); got != want {
+			t.Errorf("entry %d: got %v, want %v", entry, got, want)
 		}
 	}
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/assigner/internal/plan"
+	"github.com/signpost-index/signpost/internal/base/wait"
 	"github.com/signpost-index/signpost/internal/replicas/holdings"
 )
 
@@ -34,30 +35,87 @@ func (ex *Executor) dropUnsafeReleases(steps []plan.Step, now time.Time) []plan.
 	return steps
 }
 
-// execute is like call.Do, but applies the call timeout, and passes Release steps through the Guard. A step that the Guard refuses counts
-// as refused by the indexer.
+// errNotConfirmed is the outcome of a Release step that a plan with fresh reports does not repeat.
+const errNotConfirmed = outcomeError("the other indexers have not confirmed that the content may be deleted")
+
+// execute is like call.Do, but applies the call timeout, and checks Release steps again.
 func (ex *Executor) execute(ctx context.Context, c call, ix Client) ([]error, error) {
-	indexer := c.Steps[0].Indexer
-	if c.Kind != plan.Release || ex.isPlain(indexer) { // a plain indexer only stops syncing, and deletes nothing
-		ctx, cancel := context.WithTimeout(ctx, ex.cfg.CallTimeout)
-		defer cancel()
-		return c.Do(ctx, ix)
+	if c.Kind == plan.Release && !ex.isPlain(c.Steps[0].Indexer) { // a plain indexer only stops syncing, and deletes nothing
+		return ex.release(ctx, c)
 	}
-	publishers := make([]peer.ID, len(c.Steps))
-	for i, s := range c.Steps {
-		publishers[i] = s.Publisher
+	ctx, cancel := context.WithTimeout(ctx, ex.cfg.CallTimeout)
+	defer cancel()
+	return c.Do(ctx, ix)
+}
+
+// release executes those Release steps of a call that a new plan still contains. The others count as refused by the indexer.
+//
+// Unlike a drop, a release is not approved by the members, so its evidence must be fresh. An indexer that keeps the publisher counts only
+// if it has answered a poll that started after this call. One that hangs therefore does not count, although no poll of it has failed yet.
+func (ex *Executor) release(ctx context.Context, c call) ([]error, error) {
+	indexer, publishers := c.Steps[0].Indexer, c.publishers()
+	members := ex.gatherEvidence(ctx, publishers)
+	planned := ex.recheck(indexer, publishers, members)
+	c.Steps = slices.DeleteFunc(slices.Clone(c.Steps), func(s plan.Step) bool { return !planned[s.Publisher] })
+	outcomes := slices.Repeat([]error{errNotConfirmed}, len(publishers))
+	target := slices.IndexFunc(members, func(m Seen) bool { return m.ID() == indexer && m.Up })
+	if active, _ := ex.cfg.Active(); !active || target < 0 || len(c.Steps) == 0 {
+		return outcomes, nil
 	}
-	deleteReplicas := ex.guard.Delete
+
+	ctx, cancel := context.WithTimeout(ctx, ex.cfg.CallTimeout)
+	defer cancel()
+	var done []error
+	var err error
 	if c.Steps[0].Why == plan.ReasonExpired {
-		deleteReplicas = ex.guard.Forget
+		done, err = requestForget(ctx, members[target], c.publishers())
+	} else {
+		done, err = c.Do(ctx, members[target].Client)
 	}
-	outcomes, err := deleteReplicas(ctx, indexer, publishers, ex.recheck(indexer), ex.cfg.CallTimeout)
-	for i, refusal := range outcomes {
-		if refusal != nil {
-			outcomes[i] = outcomeError(refusal.Error())
-		}
+	for i, outcome := range done {
+		outcomes[slices.Index(publishers, c.Steps[i].Publisher)] = outcome
 	}
 	return outcomes, err
+}
+
+// gatherEvidence polls the members that keep any of the publishers, and returns all members. Those that have not answered in time are
+// marked as down.
+func (ex *Executor) gatherEvidence(ctx context.Context, publishers []peer.ID) []Seen {
+	reg := ex.registry
+	firstFresh := make(map[*Member]uint64) // the sequence number of each keeper's next poll
+	var awaited []*Member
+	reg.mu.Lock()
+	for _, n := range reg.members {
+		if n.facts == nil || !slices.ContainsFunc(publishers, func(id peer.ID) bool { return n.facts.Role(id) != nil }) {
+			continue
+		}
+		firstFresh[n] = n.poll.count + 1
+		if n.up() {
+			n.pollSoon()
+			awaited = append(awaited, n)
+		}
+	}
+	reg.mu.Unlock()
+
+	pending := func() bool {
+		reg.mu.Lock()
+		defer reg.mu.Unlock()
+		return slices.ContainsFunc(awaited, func(n *Member) bool { return n.up() && !n.poll.finished(firstFresh[n]) })
+	}
+	ctx, cancel := context.WithTimeout(ctx, ex.cfg.CallTimeout)
+	defer cancel()
+	for pending() && wait.For(ctx, pollCheckInterval) {
+	}
+
+	reg.mu.Lock()
+	defer reg.mu.Unlock()
+	members := reg.snapshots(time.Now())
+	for i, n := range reg.members {
+		if n.poll.lastSuccessSeq < firstFresh[n] {
+			members[i].Up, members[i].Missing = false, true
+		}
+	}
+	return members
 }
 
 func (ex *Executor) isPlain(indexer peer.ID) bool {
@@ -67,32 +125,25 @@ func (ex *Executor) isPlain(indexer peer.ID) bool {
 	return n != nil && n.facts.Plain
 }
 
-// recheckReleases returns the check for an indexer's Release steps. A step passes if a new plan still contains it.
-func (p *Planner) recheckReleases(indexer peer.ID) DeletionCheck {
-	return func(members []Seen, publishers []peer.ID) []error {
-		v := p.Peek(time.Now())
-		v.Moves = 0
-		v.Busy = slices.DeleteFunc(v.Busy, func(id peer.ID) bool { return slices.Contains(publishers, id) })
-		for i := range v.Indexers {
-			ix := &v.Indexers[i]
-			if slices.ContainsFunc(members, func(m Seen) bool { return m.Missing && m.ID() == ix.ID }) {
-				ix.Reachable = false
-			}
+// plannedReleases returns the publishers that a new plan releases from an indexer. The plan disregards the steps in progress for the given
+// publishers, and treats the members that are Missing as unreachable.
+func (p *Planner) plannedReleases(indexer peer.ID, publishers []peer.ID, members []Seen) map[peer.ID]bool {
+	v := p.Peek(time.Now())
+	v.Moves = 0
+	v.Busy = slices.DeleteFunc(v.Busy, func(id peer.ID) bool { return slices.Contains(publishers, id) })
+	for i := range v.Indexers {
+		ix := &v.Indexers[i]
+		if slices.ContainsFunc(members, func(m Seen) bool { return m.Missing && m.ID() == ix.ID }) {
+			ix.Reachable = false
 		}
-		planned := make(map[peer.ID]bool)
-		for _, s := range p.withCleanup(v, plan.Plan(v)) {
-			if s.Kind == plan.Release && s.Indexer == indexer {
-				planned[s.Publisher] = true
-			}
-		}
-		refusals := make([]error, len(publishers))
-		for i, id := range publishers {
-			if !planned[id] {
-				refusals[i] = errNotPlanned
-			}
-		}
-		return refusals
 	}
+	planned := make(map[peer.ID]bool)
+	for _, s := range plan.Decide(v).Steps {
+		if s.Kind == plan.Release && s.Indexer == indexer {
+			planned[s.Publisher] = true
+		}
+	}
+	return planned
 }
 
 // announceReleases tells a member which publishers it is about to release, if Release steps are waiting. The member can then warn
@@ -108,21 +159,11 @@ func (ex *Executor) announceReleases(ctx context.Context, ix Client, member peer
 	}
 	ctx, cancel := context.WithTimeout(ctx, ex.cfg.CallTimeout)
 	defer cancel()
-	_ = nameReleases(ctx, ix, publishers) // without the notice, the member only waits for longer
-}
-
-// nameReleases sends the publishers to roleops.ReleasingPath, in as many batches as necessary.
-func nameReleases(ctx context.Context, ix Client, publishers []peer.ID) error {
-	announcer, ok := ix.(admin.RangeKeeper)
-	if !ok {
-		return admin.ErrNotSupported
-	}
 	for batch := range slices.Chunk(publishers, admin.MaxBatch) {
-		if _, err := announcer.AnnounceRelease(ctx, batch); err != nil {
-			return err
+		if _, err := ix.AnnounceRelease(ctx, batch); err != nil {
+			return // without the notice, the member only waits for longer
 		}
 	}
-	return nil
 }
 
 // awaitedReleases returns the publishers of a member's Release steps in the last plan.

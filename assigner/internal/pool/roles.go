@@ -12,10 +12,8 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 )
 
-// Values that an indexer reports are clamped to these limits. maxRanges far exceeds the ranges with content that an indexer stores per
-// publisher in practice; of a longer list, the newest ranges are kept. maxRate is higher than any real ingest rate.
+// Values that an indexer reports are clamped to these limits. maxRate is higher than any real ingest rate.
 const (
-	maxRanges  = 4096
 	maxRate    = 1e12 // multihashes per second
 	maxSeconds = 1e9
 	maxZone    = 64   // characters
@@ -65,21 +63,6 @@ func (s *roleSet) count(r *admin.PublisherRole, delta int) {
 func normalize(roles []admin.PublisherRole) []*admin.PublisherRole {
 	all := make([]*admin.PublisherRole, len(roles))
 	for n, r := range roles {
-		l := r.Layout
-		if l != nil && max(len(r.Ranges), len(r.Spans), longestList(l)) > maxRanges {
-			r.Layout = &admin.Layout{Uncounted: l.Uncounted[:min(len(l.Uncounted), maxRanges)], Forked: l.Forked}
-		}
-		r.Ranges = r.Ranges[max(0, len(r.Ranges)-maxRanges):]
-		if len(r.Spans) > maxRanges {
-			r.Spans = r.Spans[:maxRanges]
-		}
-		if len(r.Borrowed) > maxRanges { // omitting some would hide that content is missing
-			r.Borrowed = []admin.Range{{To: "more ranges than an indexer can borrow"}}
-		}
-		r.LeansOn = r.LeansOn[:min(len(r.LeansOn), maxRanges)]
-		if len(r.OffChainParts) > maxRanges {
-			r.OffChainParts = nil
-		}
 		r.MultihashesPerSecond = min(max(r.MultihashesPerSecond, 0), maxRate)
 		r.RateWeight = min(max(r.RateWeight, 0), 1)
 		r.IndexSeconds = min(max(r.IndexSeconds, 0), maxSeconds)
@@ -173,7 +156,3 @@ func (s *roleSet) Owned() int { return s.owned }
 
 // NeverFetched returns the number of roles with admin.PublisherRole.NeverFetched.
 func (s *roleSet) NeverFetched() int { return s.neverFetched }
-
-func longestList(l *admin.Layout) int {
-	return max(len(l.Runs), len(l.Uncounted), len(l.Heights), len(l.Order), len(l.Abandoned))
-}

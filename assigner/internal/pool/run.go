@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/signpost-index/signpost/internal/base/wait"
-	"github.com/signpost-index/signpost/internal/cluster/protocol"
 )
 
 const (
@@ -25,12 +24,7 @@ func (p *Pool) Run(ctx context.Context) {
 	defer wg.Wait()
 	wg.Go(func() { p.MapWriter.run(ctx) })
 	wg.Go(func() { p.Marks.run(ctx) })
-	wg.Go(func() { p.Planner.runSurveys(ctx) })
-	if protocol.Segments {
-		wg.Go(func() { p.openGates(ctx) })
-	} else {
-		wg.Go(func() { p.Planner.reclaimRanges(ctx) })
-	}
+	wg.Go(func() { p.openGates(ctx) })
 	wg.Go(func() { p.Planner.useOwnShares(ctx) })
 	tick := time.Tick(p.cfg.PollInterval)
 	first, markReady := time.After(firstPollWait), sync.OnceFunc(func() { close(p.firstPlan) })
@@ -99,8 +93,8 @@ func (p *Pool) AwaitFirstPlan() {
 	}
 }
 
-// start starts a member's goroutines: one that polls, several that execute steps, and one that delivers announces. They
-// stop when ctx is canceled or the member leaves the pool.
+// start starts a member's goroutines: one that polls, several that execute steps, and one each for announces and orders.
+// They stop when ctx is canceled or the member leaves the pool.
 func (p *Pool) start(ctx context.Context, wg *sync.WaitGroup, n *Member) {
 	ctx, stop := context.WithCancel(ctx)
 	context.AfterFunc(n.membership, stop)
@@ -109,7 +103,5 @@ func (p *Pool) start(ctx context.Context, wg *sync.WaitGroup, n *Member) {
 		wg.Go(func() { p.Executor.executeCalls(ctx, n) })
 	}
 	wg.Go(func() { p.cfg.SendAnnounces(ctx, n) })
-	if protocol.Segments {
-		wg.Go(func() { p.Executor.sendOrders(ctx, n) })
-	}
+	wg.Go(func() { p.Executor.sendOrders(ctx, n) })
 }

@@ -19,6 +19,7 @@ type Seen struct {
 	Facts    *Facts // the member's last known state; nil if nothing is known
 	State    State
 	Up       bool // the last poll succeeded
+	Slow     bool // its current poll takes long, so it may hang
 	FromMap  bool // Facts came from a pool map, not from a poll
 	Joining  bool // it has never been polled successfully, and may still be starting
 	Starting bool // its process responds, but is not ready yet
@@ -40,7 +41,7 @@ type Seen struct {
 	HasPinned bool
 	Steps     int // number of steps in progress
 	Leaving   Leaving
-	// Drain and Incoming are the progress of its drain and of the copies to it, if the pool has segments.
+	// Drain and Incoming are the progress of its drain and of the copies to it.
 	Drain, Incoming Progress
 	// Expected is set if the member has never been polled successfully, and the pool assumes that it is a known indexer
 	// restarting at a new address. Expected is the time at which that assumption ends.

@@ -28,7 +28,8 @@ type planInputs struct {
 
 // isEmpty reports whether a plan has nothing to do, and nothing to wait for.
 func isEmpty(v plan.View, d plan.Decision) bool {
-	return len(v.Busy)+len(d.Steps)+len(d.Orders)+len(d.Workload.Transfers)+len(d.Stuck)+len(d.Waits)+d.Unplaced+d.Unfilled.Publishers == 0
+	toDo := len(d.Steps) + len(d.Work) + len(d.Censuses)
+	return toDo+len(v.Busy)+len(d.Waits)+d.Unplaced+d.Unfilled.Publishers == 0 && len(WorkloadOf(d).Transfers) == 0
 }
 
 // outlineOf returns a view without the publishers, and without the figures that only affect where publishers are placed.
@@ -38,7 +39,7 @@ func outlineOf(v plan.View) plan.View {
 	for i := range v.Indexers {
 		ix := &v.Indexers[i]
 		ix.Held, ix.Room, ix.Stored, ix.Growth, ix.Lag = nil, 0, 0, 0, 0
-		ix.Used, ix.SegmentRoom = 0, 0
+		ix.SegmentRoom = 0
 		ix.Spent = slices.Sorted(slices.Values(ix.Spent))
 	}
 	return v
@@ -57,7 +58,7 @@ func (p *Planner) changedView(now time.Time) (v plan.View, ok bool) {
 	defer p.registry.mu.Unlock()
 	last := &p.inputs
 	due := now.Sub(last.planned) >= replanAfter(p.last.Publishers)
-	if due || !last.empty || last.version != p.registry.currentVersion() || p.cleaning.Load() {
+	if due || !last.empty || last.version != p.registry.currentVersion() {
 		return v, false
 	}
 	members := p.registry.snapshots(now)

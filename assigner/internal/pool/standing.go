@@ -31,7 +31,6 @@ func (m *Seen) Reading(r *admin.PublisherRole) judge.Reading {
 		Silent:        !m.Up,
 		Frozen:        m.Facts.Frozen && !m.Resting,
 		Plain:         m.Facts.Plain,
-		Known:         m.Facts.branches,
 		PublisherRole: *r,
 	}
 }

@@ -30,7 +30,7 @@ func TestOnlyDismissedPublishersWithoutAdsAreReleasedEarly(t *testing.T) {
 
 	p.Router.Dismiss([]peer.ID{"dead", "working"})
 	var released []peer.ID
-	for _, step := range plan.Plan(p.Planner.Peek(now)) {
+	for _, step := range plan.Decide(p.Planner.Peek(now)).Steps {
 		if step.Kind == plan.Release {
 			released = append(released, step.Publisher)
 		}

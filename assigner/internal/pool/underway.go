@@ -45,7 +45,6 @@ type Underway struct {
 	plan.Step
 	State    StepState
 	lastPoll uint64    // sequence number of the last poll that started before the call returned
-	source   uint64    // like lastPoll, but for the previous owner in a handoff
 	until    time.Time // when the pool stops waiting for the outcome of a call that got no response
 }
 
@@ -63,8 +62,6 @@ type refusal struct {
 	times int
 	until time.Time
 	why   string
-	// onlyFills is true if the indexer has rejected a request for a range. That must not delay a handoff.
-	onlyFills bool
 }
 
 // becameOwner reports whether a successful step has made the member the publisher's owner, even if no poll has shown that
@@ -88,7 +85,7 @@ func (s *stepProgress) expire(now time.Time) {
 //
 //   - u is an assignment or a handoff, and its call got no response.
 //   - Member n is still unresponsive. For a handoff, it is not enough that n is slow; see resolveSteps.
-//   - Member n has the roles API, so a later Close step can stop it if u did succeed.
+//   - Member n has the roles API, so it can drop the log again if u did succeed.
 func (n *Member) shouldStopWaiting(u *Underway, now time.Time) bool {
 	if u.Kind == plan.Handoff && n.up() {
 		return false
@@ -102,20 +99,13 @@ func (n *Member) shouldStopWaiting(u *Underway, now time.Time) bool {
 // A step is considered to have had no effect only if the poll started after the step's call returned. An earlier poll
 // may have read the state from before the step.
 //
-// A successful handoff is tracked until the previous owner has been polled again too. Until then, the pool's data would
-// still show that indexer as an owner.
-//
 // A handoff without a response is tracked until it shows or expires, because a busy indexer may still be working on it. If the previous
 // owner got a second successor, two replicas would depend on its content, and another frozen owner would get none.
 func (ex *Executor) resolveSteps(n *Member, seq uint64) bool {
 	resolved := false
 	for publisher, u := range n.steps.underway {
-		owned := n.facts.owns(publisher)
-		if owned && u.State != StepRunning && ex.sourceUnread(u) {
-			continue
-		}
 		switch {
-		case u.State == StepUnsure && plan.Gives(u.Kind) && owned:
+		case u.State == StepUnsure && plan.Gives(u.Kind) && n.facts.owns(publisher):
 		case u.State == StepUnsure && seq > u.lastPoll && !n.facts.Plain && u.Kind != plan.Handoff:
 			// The call got no response, and a later poll has finished, so stop tracking the step. The indexer may still
 			// execute it later, which is harmless.
@@ -130,16 +120,6 @@ func (ex *Executor) resolveSteps(n *Member, seq uint64) bool {
 		resolved = true
 	}
 	return resolved
-}
-
-// sourceUnread reports whether the step u is a handoff that must wait for a new poll of the previous owner. That is the
-// case if the previous owner is up, but has not been polled since the handoff call returned.
-func (ex *Executor) sourceUnread(u *Underway) bool {
-	if u.Kind != plan.Handoff {
-		return false
-	}
-	n := ex.registry.byID(u.From)
-	return n != nil && n.up() && !n.facts.Plain && n.poll.lastSuccessSeq <= u.source
 }
 
 // noteSpentHandoff records that a handoff had no effect. This happens if the previous owner has no content for the

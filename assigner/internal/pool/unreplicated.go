@@ -11,6 +11,7 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/internal/base/wait"
 	"github.com/signpost-index/signpost/internal/replicas/holdings"
+	"github.com/signpost-index/signpost/internal/replicas/placement"
 )
 
 // This file lets lookups do without an indexer that stays off after a site-wide power loss.
@@ -52,7 +53,7 @@ func (rm *ReplicationMarks) MappedReplicas(id peer.ID, now time.Time) int {
 	if n == nil || !n.fromMap || rm.mapReader.hasUnmerged() || rm.cfg.Pending() || rm.cfg.Absent(now) > 0 {
 		return 0
 	}
-	domains := make(map[holdings.Domain]bool)
+	domains := make(map[placement.Domain]bool)
 	for _, other := range rm.registry.members {
 		failedTogether := other.fromMap && other.facts.Domain() == n.facts.Domain()
 		if !failedTogether && (!other.up() || other.mapRead.oldUnread || other.intents.err != nil) {
@@ -230,11 +231,7 @@ func (s storedRoles) missing(f *Facts) (publishers []peer.ID) {
 		needed := (&Seen{Facts: f}).Replica(role)
 		for _, other := range s[role.Publisher] {
 			if other.member.Facts.Domain() != f.Domain() {
-				r := other.member.Replica(other.role)
-				if known := other.member.Facts.branches; known.HasPassed(needed.End) {
-					r.Known = known // the chain has forked since the indexer stopped ingesting
-				}
-				others = append(others, r)
+				others = append(others, other.member.Replica(other.role))
 			}
 		}
 		if !holdings.Compare(others, needed, holdings.ConfirmedContent, 1).Enough() {

@@ -9,11 +9,10 @@ import (
 	"github.com/signpost-index/signpost/assigner/internal/intents"
 	"github.com/signpost-index/signpost/assigner/internal/plan"
 	"github.com/signpost-index/signpost/internal/cluster/poolpolicy"
-	"github.com/signpost-index/signpost/internal/cluster/protocol"
 )
 
 // plannerInput returns the input for the next plan, including the number of rebalancing moves that are allowed now. It
-// first calls Member.expire for each member, to discard unconfirmed steps and rejections that have timed out.
+// first calls stepProgress.expire for each member, to discard unconfirmed steps and rejections that have timed out.
 func (p *Planner) plannerInput(now time.Time) plan.View {
 	p.registry.mu.Lock()
 	defer p.registry.mu.Unlock()
@@ -48,7 +47,6 @@ func (p *Planner) viewNow(now time.Time) plan.View {
 func (p *Planner) viewOf(now time.Time, wanted []peer.ID, narrow func(*Facts) *Facts) plan.View {
 	requests := p.cfg.Requests.Current()
 	v := plan.View{Replication: p.registry.replicas(), Wanted: wanted, Unread: p.cfg.Absent(now), MaxStrangers: maxUnproven}
-	v.Busy, v.Segments = slices.Clone(p.extending), protocol.Segments
 	v.StaysPut = !p.Rebalances()
 	// regularMayRecover becomes true if a regular indexer is slow to respond, but may soon accept publishers. Standby
 	// indexers then get no new publishers.
@@ -71,9 +69,6 @@ func (p *Planner) viewOf(now time.Time, wanted []peer.ID, narrow func(*Facts) *F
 		ix := n.view(now, p.cfg.Grace)
 		ix.Held = narrow(n.facts).Held(now)
 		p.registry.markDismissed(n.facts, ix.Held, now)
-		if n.up() {
-			ix.Branches = n.facts.branches
-		}
 		if n.facts.Node.OwnOnly {
 			ix.OwnOnly, ix.Full, ix.Room = true, true, 0
 			hasOwnOnly = true
@@ -84,8 +79,7 @@ func (p *Planner) viewOf(now time.Time, wanted []peer.ID, narrow func(*Facts) *F
 		outdated[ix.ID] = n.up() && !n.facts.Applies(policy)
 		ix.Exempt = requests.Exempts(ix.ID)
 		v.Indexers = append(v.Indexers, ix)
-		never := ix.Standby || ix.Frozen || ix.Resting || ix.Lost || ix.Crashing || ix.Unwritable || ix.Draining || ix.NoNew
-		regularMayRecover = regularMayRecover || !never && n.up() && n.poll.slow(now)
+		regularMayRecover = regularMayRecover || ix.Slow && !ix.Standby && !ix.Frozen && !ix.Draining && !ix.NoNew
 	}
 	for i := range v.Indexers {
 		v.Indexers[i].NoNew = v.Indexers[i].NoNew || regularMayRecover && v.Indexers[i].Standby

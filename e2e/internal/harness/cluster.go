@@ -21,7 +21,6 @@ import (
 
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/api/health"
-	"github.com/signpost-index/signpost/internal/cluster/protocol"
 )
 
 // AnyPort makes a daemon listen on a free port of the loopback interface.
@@ -42,7 +41,7 @@ type Indexer struct {
 func StartIndexer(t testing.TB, dir, name string, flags ...string) *Indexer {
 	t.Helper()
 	ix := &Indexer{Dir: filepath.Join(dir, name), Extra: flags}
-	if protocol.Segments && slices.Contains(flags, "--assigned-only") && !slices.Contains(flags, "--index-secret") {
+	if slices.Contains(flags, "--assigned-only") && !slices.Contains(flags, "--index-secret") {
 		dataDir := ix.Dir
 		if i := slices.Index(flags, "--data"); i >= 0 {
 			dataDir = flags[i+1]

@@ -153,8 +153,7 @@ func (d *Daemon) ProcNumber(file, label string) (int64, error) {
 	return number, nil
 }
 
-// DiskUse returns the total size of the files below dir, and the part of it that is in logs. Those are the write-ahead logs, and
-// the recent blocks that the indexers of a pool keep for each other. The size of both is limited.
+// DiskUse returns the total size of the files below dir, and the part of it that is in write-ahead logs, whose size is limited.
 func DiskUse(dir string) (total, logs int64, err error) {
 	err = filepath.WalkDir(dir, func(path string, entry fs.DirEntry, err error) error {
 		var info fs.FileInfo
@@ -168,8 +167,7 @@ func DiskUse(dir string) (total, logs int64, err error) {
 			return err
 		}
 		total += info.Size()
-		isRecent := strings.Contains(strings.TrimPrefix(path, dir), "/recent/")
-		if ext := filepath.Ext(path); ext == ".log" || ext == ".wal" || isRecent {
+		if ext := filepath.Ext(path); ext == ".log" || ext == ".wal" {
 			logs += info.Size()
 		}
 		return nil

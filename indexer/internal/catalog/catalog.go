@@ -63,12 +63,6 @@ func (v *View) ProviderInfo(p store.Provider) find.ProviderInfo {
 		info.LastAdvertisement = progress.Mark.Ad
 		info.LastAdvertisementTime = progress.MarkTime
 		info.Lag = progress.Pending + int(p.LeftOut)
-		if floor := p.SkippedAbove; floor != nil && floor.Pos < progress.Mark.Pos {
-			// The checkpoint has moved past skipped advertisements, whose content lookups cannot find yet. Report the
-			// last advertisement before the skipped ones.
-			info.LastAdvertisement = floor.Ad
-			info.Lag = max(info.Lag, 1)
-		}
 		if info.Lag > 0 || progress.AppliedCount > 0 {
 			newest, ok, err := v.cfg.Store.Newest(p.Publisher)
 			if err == nil && ok && newest.Ad != info.LastAdvertisement && !store.IsPlaceholder(newest.Ad) {

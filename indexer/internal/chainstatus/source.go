@@ -4,7 +4,6 @@ package chainstatus
 import (
 	"cmp"
 	"context"
-	"sync"
 	"time"
 
 	"github.com/ipfs/go-cid"
@@ -60,7 +59,7 @@ func New(cfg Config) *Source {
 // Ads implements adstatus.Source.
 func (s *Source) Ads(_ context.Context, ads []cid.Cid) ([]adstatus.Ad, error) {
 	out := make([]adstatus.Ad, len(ads))
-	marks := make(map[peer.ID]positions)
+	completeUpTo := make(map[peer.ID]store.Position)
 	for n, c := range ads {
 		st, known, err := s.cfg.Store.AdState(c)
 		if err != nil {
@@ -72,14 +71,12 @@ func (s *Source) Ads(_ context.Context, ads []cid.Cid) ([]adstatus.Ad, error) {
 			if out[n].Indexed && !out[n].Imported && s.cfg.Reader.Hides(st.Publisher) {
 				out[n].Reason = "publisher " + st.Publisher.String() + " is inactive, or the policy blocks one of its providers"
 			}
-			mark, ok := marks[st.Publisher]
+			limit, ok := completeUpTo[st.Publisher]
 			if !ok {
-				mark = s.positionsOf(st.Publisher)
-				marks[st.Publisher] = mark
+				limit = s.completeUpTo(st.Publisher)
+				completeUpTo[st.Publisher] = limit
 			}
-			out[n].Complete = st.Durable && st.Verdict != store.Pending && st.Verdict != store.SkippedFrozen && st.Pos <= mark.complete
-			isBorrowed := st.Durable && store.OutcomeOf(st.Verdict, st.Reason) == store.OutcomeBorrowed
-			out[n].Early = (out[n].Indexed || isBorrowed) && mark.isEarly(st.Pos)
+			out[n].Complete = st.Durable && st.Verdict != store.Pending && st.Verdict != store.SkippedFrozen && st.Pos <= limit
 			if !out[n].Imported && (out[n].Indexed || out[n].Complete) {
 				out[n].Recent = s.cfg.Replica.Recent(st)
 			}
@@ -93,36 +90,6 @@ func (s *Source) Ads(_ context.Context, ads []cid.Cid) ([]adstatus.Ad, error) {
 	return out, nil
 }
 
-// positions holds the results of completeUpTo and checkpoint for one publisher, and the position of its progress mark.
-type positions struct {
-	complete, mark store.Position
-	checkpoint     func() store.Position // lazy, because it scans a part of the backlog
-}
-
-func (s *Source) positionsOf(publisher peer.ID) positions {
-	return positions{
-		complete:   s.completeUpTo(publisher),
-		mark:       s.cfg.Store.DurableProgressSummary(publisher).Mark.Pos,
-		checkpoint: sync.OnceValue(func() store.Position { return s.checkpoint(publisher) }),
-	}
-}
-
-// isEarly reports whether a position is beyond the checkpoint, which is never beyond the mark.
-func (p positions) isEarly(pos store.Position) bool { return pos > p.mark || pos > p.checkpoint() }
-
-// checkpoint returns the position of the checkpoint in the indexer's reports, or 0 if it cannot be read. It is before any content that
-// a freeze has skipped.
-func (s *Source) checkpoint(publisher peer.ID) store.Position {
-	role, known, err := s.cfg.Store.RoleState(publisher)
-	switch {
-	case err != nil:
-		return 0
-	case !known:
-		return s.cfg.Store.DurableProgressSummary(publisher).Mark.Pos
-	}
-	return role.Pos
-}
-
 // completeUpTo returns the highest chain position at which a publisher's advertisements may be reported as complete.
 func (s *Source) completeUpTo(publisher peer.ID) store.Position {
 	a, _ := s.cfg.Store.Assignment(publisher)
@@ -132,28 +99,18 @@ func (s *Source) completeUpTo(publisher peer.ID) store.Position {
 	mark := s.cfg.Store.DurableProgressSummary(publisher).Mark.Pos
 	// The mark of a holder or a frozen owner passes the advertisements whose content it skips.
 	if a.Role == store.RoleHolder {
-		mark = min(mark, s.endOfRanges(a))
+		mark = min(mark, s.stopOf(a))
 	} else if s.cfg.Store.Frozen() {
 		if role, _, err := s.cfg.Store.RoleState(publisher); err != nil || role.LeftOut > 0 {
 			mark = min(mark, role.Pos)
 		}
 	}
-	revisit, _, err := s.cfg.Store.Revisit(publisher)
-	switch {
-	case err != nil:
-		return 0
-	case revisit.Skipped: // content that was skipped during a freeze is still missing
-		return min(mark, revisit.Floor.Pos)
-	}
 	return mark
 }
 
-// endOfRanges returns the position at which the last range of a holder ends, or 0 if it has none or the position is unknown.
-func (s *Source) endOfRanges(a store.Assignment) store.Position {
-	if len(a.Ranges) == 0 {
-		return 0
-	}
-	end, known, err := s.cfg.Store.AdState(a.Ranges[len(a.Ranges)-1].To)
+// stopOf returns the position at which a holder has stopped storing content, or 0 if that is unknown.
+func (s *Source) stopOf(a store.Assignment) store.Position {
+	end, known, err := s.cfg.Store.AdState(a.Stop)
 	if err != nil || !known || end.Publisher != a.Publisher {
 		return 0
 	}

@@ -4,11 +4,9 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"net/http"
 	"os"
 	"path/filepath"
-	"slices"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -16,7 +14,6 @@ import (
 
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/internal/base/wait"
-	"github.com/signpost-index/signpost/internal/replicas/holdings"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -53,7 +50,7 @@ func (r *Restorer) requestReplacement(ctx context.Context) error {
 	_, unreadable := r.Coverage(ctx) // the damage may affect the roles
 	own := r.LastCoverage()
 	if own == nil {
-		if err := CheckMappedContent(ctx, r.Client.HTTP, r.Client.Self, r.PoolMap()); err != nil {
+		if err := CheckMappedContent(ctx, r.HTTP, r.Self, r.PoolMap()); err != nil {
 			return err
 		}
 		return cmp.Or(r.change(func(s *state) { s.Replace = true }), ErrReplace)
@@ -64,12 +61,9 @@ func (r *Restorer) requestReplacement(ctx context.Context) error {
 	if !wait.For(ctx, reportDelay) {
 		return ctx.Err()
 	}
-	members, askErr := askMembers(ctx, r.Client.HTTP, r.Members(), *own)
-	members = slices.DeleteFunc(members, func(m member) bool { return m.coverage.Damaged })
-	for publisher, from := range r.chooseSources(*own, members, false) {
-		if !from.contain {
-			return errors.Join(fmt.Errorf("no sound replica has all content of %s", publisher), askErr)
-		}
+	members, askErr := askMembers(ctx, r.HTTP, r.Members())
+	if err := checkContained(*own, true, members); err != nil {
+		return errors.Join(err, askErr)
 	}
 	return cmp.Or(r.change(func(s *state) { s.Replace, s.Contained = true, unreadable == nil }), ErrReplace)
 }
@@ -92,28 +86,16 @@ func CheckMappedContent(ctx context.Context, hc *http.Client, self peer.ID, pool
 		}
 		for i := 0; i < len(m.Publishers) && m.ID == self; i++ {
 			p := m.Publishers[i]
-			own.Publishers = append(own.Publishers, admin.CoveredPublisher{
-				Publisher: p.Publisher, Role: p.Role, Log: p.Log, Ranges: p.Ranges, Mark: p.Mark, Height: p.Height, Top: p.Top,
-				OffChain: p.OffChain, OffChainParts: p.OffChainParts, Spans: p.Spans, Borrowed: p.Borrowed,
-			})
+			own.Publishers = append(own.Publishers, admin.CoveredPublisher{Publisher: p.Publisher, Role: p.Role, Log: p.Log})
 		}
 	}
 	delete(find, self)
-	members, askErr := askMembers(ctx, hc, find, own)
-	members = slices.DeleteFunc(members, func(m member) bool { return m.coverage.Damaged || m.coverage.Replicas < 2 })
+	members, askErr := askMembers(ctx, hc, find)
 	if len(members) == 0 || poolMap.Summary != nil && len(members) < len(find) {
 		return errors.Join(errors.New("too few sound members respond"), askErr)
 	}
-	others := make(map[peer.ID][]holdings.Replica)
-	for _, m := range members {
-		for _, replica := range holdings.ReplicasOf(m.coverage, m.known) {
-			others[replica.Publisher] = append(others[replica.Publisher], replica)
-		}
-	}
-	for _, needed := range holdings.ReplicasOf(own, nil) {
-		if len(others[needed.Publisher]) == 0 || !holdings.Compare(others[needed.Publisher], needed, holdings.ReportedContent, 1).Enough() {
-			return errors.Join(fmt.Errorf("no sound replica has all content of %s", needed.Publisher), askErr)
-		}
+	if err := checkContained(own, false, members); err != nil {
+		return errors.Join(err, askErr)
 	}
 	return nil
 }
@@ -164,7 +146,7 @@ func (r *Record) Replace(ctx context.Context, cfg store.Config) (*store.Store, e
 // startEmpty drops the publishers that a replacement store has inherited, so that the assigner notices the loss of their content.
 func startEmpty(st *store.Store, publishers []peer.ID) error {
 	for _, id := range publishers {
-		if _, err := st.Release(id, nil, func(peer.ID) bool { return true }); err != nil {
+		if _, err := st.Release(id); err != nil {
 			return err
 		}
 	}

@@ -95,7 +95,7 @@ func (w *Watch) HasOwnRoom() bool { return w.lastDecision().ownRoom }
 // IsOwnOnly reports whether the share is in use.
 func (w *Watch) IsOwnOnly() bool { return w.lastDecision().ownOnly }
 
-// UseShare ends a freeze for lack of space, and lets the indexer fill the share. The caller must have closed the ranges of the followed
+// UseShare ends a freeze for lack of space, and lets the indexer fill the share. The caller must have stopped storing the followed
 // publishers. The share is kept again once there is ample room for those.
 func (w *Watch) UseShare(ctx context.Context) error {
 	if !w.startUsingShare() {

@@ -28,7 +28,7 @@ const (
 )
 
 // Rates tracks a moving average of each publisher's multihashes per second. It takes samples only in the steady state,
-// when the indexer ingests nothing but the publisher's new ads. Initial syncs and backfills are excluded, because they
+// when the indexer ingests nothing but the publisher's new ads. Initial syncs and resyncs are excluded, because they
 // do not predict future load. The averages are not persisted. Rates is safe for concurrent use.
 type Rates struct {
 	mu    sync.Mutex

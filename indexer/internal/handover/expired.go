@@ -10,8 +10,8 @@ import (
 	"github.com/signpost-index/signpost/internal/cluster/roleops"
 )
 
-// ApplyExpiries deletes the segments that the pool has voided without this indexer, because that was not a member or had another disk. It
-// may be called only if the store has logs. It returns the publishers for which it has ended the indexer's role.
+// ApplyExpiries deletes the segments that the pool has voided without this indexer, because that was not a member or had another disk.
+// It returns the publishers for which it has ended the indexer's role.
 func (h *Handover) ApplyExpiries(ctx context.Context) (released []peer.ID, err error) {
 	var obsolete []peer.ID
 	for publisher, until := range h.cfg.Policy.Pool().Expiries() {
@@ -39,8 +39,8 @@ func (h *Handover) ApplyExpiries(ctx context.Context) (released []peer.ID, err e
 	}
 	// A release concerns only this store. Forgetting the publisher now would also void what the pool has read since its return.
 	h.cfg.Log.Info("deleting the content of publishers that the pool has forgotten", "publishers", len(obsolete))
-	errs, releaseErr := h.ReleaseAll(ctx, obsolete)
-	for publisher, failure := range errs {
+	var releaseErr error
+	for publisher, failure := range h.ReleaseAll(ctx, obsolete) {
 		if failure == nil {
 			released = append(released, publisher)
 		}

@@ -123,7 +123,6 @@ func (in *Receiver) needsNoSync(publisher peer.ID, head cid.Cid) bool {
 	if failure, _ := in.cfg.Store.PublisherError(publisher); failure != "" {
 		return false // the announce may supersede a wrong one that is still being retried
 	}
-	again, err := in.cfg.Store.AgainBacklog(publisher, 0, 1)
-	_, requested, rerr := in.cfg.Store.Revisit(publisher)
-	return err == nil && rerr == nil && len(again) == 0 && !requested
+	_, requested, err := in.cfg.Store.Revisit(publisher)
+	return err == nil && !requested
 }

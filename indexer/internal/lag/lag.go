@@ -48,7 +48,7 @@ type publisherLag struct {
 	pending   int            // number of pending ads
 }
 
-// gap is a missing or undecodable ad that stops the sync or the reprocessing of a chain.
+// gap is a missing or undecodable ad that stops the walk of a chain.
 type gap struct {
 	publisher peer.ID
 	ad        cid.Cid
@@ -66,13 +66,12 @@ type lagReport struct {
 
 // Config configures a Watch.
 type Config struct {
-	Changes      *changetrack.Log // Measure also notes the changes of the lag in it
-	Publishers   func() []peer.ID
-	Count        func() int // returns the length of Publishers
-	Progress     func(peer.ID) store.Progress
-	Awaited      func(peer.ID) bool // reports whether an announced ad has not reached the store yet
-	Reprocessing func(peer.ID) store.ReprocessingGap
-	Registerer   prometheus.Registerer
+	Changes    *changetrack.Log // Measure also notes the changes of the lag in it
+	Publishers func() []peer.ID
+	Count      func() int // returns the length of Publishers
+	Progress   func(peer.ID) store.Progress
+	Awaited    func(peer.ID) bool // reports whether an announced ad has not reached the store yet
+	Registerer prometheus.Registerer
 }
 
 // Watch keeps the latest measurement of the lag of all publishers.
@@ -88,7 +87,7 @@ type Watch struct {
 func New(cfg Config) *Watch {
 	waiting := changetrack.NewSubset(cfg.Changes, cfg.Publishers, func(id peer.ID) bool {
 		p := cfg.Progress(id)
-		return p.Pending > 0 || len(p.Scans) > 0 || cfg.Awaited(id) || cfg.Reprocessing(id).Ad.Defined()
+		return p.Pending > 0 || len(p.Scans) > 0 || cfg.Awaited(id)
 	})
 	return &Watch{cfg: cfg, metrics: newMetrics(cfg.Registerer), now: time.Now, waiting: waiting}
 }
@@ -118,7 +117,7 @@ func (w *Watch) Measure(ctx context.Context) {
 			b.cursor = slices.MinFunc(p.Scans, func(x, y store.Scan) int { return cmp.Compare(x.Pos, y.Pos) }).Pos
 		}
 		v.pending += p.Pending
-		if g := w.gapOf(id, p); g.ad.Defined() {
+		if g := gapOf(id, p); g.ad.Defined() {
 			v.gaps = append(v.gaps, g)
 		}
 		if b.pending == 0 && len(p.Scans) == 0 {
@@ -147,14 +146,13 @@ func (w *Watch) Measure(ctx context.Context) {
 }
 
 // gapOf returns the newest gap in a publisher's chain. Its ad is undefined if there is none.
-func (w *Watch) gapOf(publisher peer.ID, p store.Progress) gap {
+func gapOf(publisher peer.ID, p store.Progress) gap {
 	for _, sc := range p.Scans {
 		if sc.Trouble.Attempts > 0 {
 			return gap{publisher, sc.Next, sc.Trouble.Reason}
 		}
 	}
-	blocked := w.cfg.Reprocessing(publisher)
-	return gap{publisher, blocked.Ad, "cannot reprocess the chain: " + blocked.Reason}
+	return gap{}
 }
 
 // result returns the latest report.

@@ -23,12 +23,11 @@ type lagBook map[peer.ID]store.Progress
 
 func (l lagBook) watch(now *time.Time) *Watch {
 	w := New(Config{
-		Changes:      new(changetrack.Log),
-		Count:        func() int { return len(l) },
-		Publishers:   func() []peer.ID { return slices.Collect(maps.Keys(l)) },
-		Progress:     func(id peer.ID) store.Progress { return l[id] },
-		Awaited:      func(id peer.ID) bool { return id == "awaited" },
-		Reprocessing: func(peer.ID) store.ReprocessingGap { return store.ReprocessingGap{} },
+		Changes:    new(changetrack.Log),
+		Count:      func() int { return len(l) },
+		Publishers: func() []peer.ID { return slices.Collect(maps.Keys(l)) },
+		Progress:   func(id peer.ID) store.Progress { return l[id] },
+		Awaited:    func(id peer.ID) bool { return id == "awaited" },
 	})
 	w.now = func() time.Time { return *now }
 	return w

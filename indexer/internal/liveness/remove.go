@@ -40,8 +40,8 @@ func (t *Tracker) vote(role store.RoleState) string {
 	return ""
 }
 
-// RemoveExpired removes a publisher that the pool has decided to forget. byPublisher is the result of Store.ProvidersByPublisher.
-func (t *Tracker) RemoveExpired(ctx context.Context, r roleops.Forget, byPublisher map[peer.ID][]peer.ID) error {
+// RemoveExpired removes a publisher that the pool has decided to forget.
+func (t *Tracker) RemoveExpired(r roleops.Forget) error {
 	role, keeps, err := t.store.RoleState(r.Publisher)
 	if err != nil || !keeps { // without a role, an earlier request has succeeded
 		return err
@@ -49,18 +49,18 @@ func (t *Tracker) RemoveExpired(ctx context.Context, r roleops.Forget, byPublish
 	if !role.Time.Equal(r.Since) || t.Vote(role) == "" {
 		return ErrNotExpired
 	}
-	return t.remove(ctx, r.Publisher, byPublisher, func(*publisherEntry) bool { return t.vote(role) != "" })
+	return t.remove(r.Publisher, func(*publisherEntry) bool { return t.vote(role) != "" })
 }
 
 // removeDue removes the publishers for which the indexer needs no decision of a pool. It reports whether it has succeeded.
 func (t *Tracker) removeDue(ctx context.Context, ids []peer.ID, now time.Time) bool {
-	byPublisher, err := t.store.ProvidersByPublisher()
 	isDue := func(e *publisherEntry) bool {
 		action, _ := t.nextAction(e, now)
 		return action == pollRemove
 	}
-	for i := 0; i < len(ids) && err == nil; i++ {
-		if err = t.remove(ctx, ids[i], byPublisher, isDue); errors.Is(err, ErrNotExpired) {
+	var err error
+	for i := 0; i < len(ids) && err == nil && ctx.Err() == nil; i++ {
+		if err = t.remove(ids[i], isDue); errors.Is(err, ErrNotExpired) {
 			err = nil
 		}
 	}
@@ -72,23 +72,10 @@ func (t *Tracker) removeDue(ctx context.Context, ids []peer.ID, now time.Time) b
 
 // remove deletes a publisher's content, progress and role, and marks it as removed. A single transaction does all of that, so the store
 // never claims content that it has deleted. The transaction first calls isDue with mu held, because the publisher may have responded in
-// the meantime. byPublisher is the result of Store.ProvidersByPublisher.
-func (t *Tracker) remove(ctx context.Context, id peer.ID, byPublisher map[peer.ID][]peer.ID, isDue func(*publisherEntry) bool) error {
-	gone := func(p peer.ID) bool { return p == id || t.State(p).Phase == store.PhaseRemoved }
-	// Also consider the providers of publishers that were removed earlier. Some of those providers were kept only
-	// because the publisher that is being removed now published for them too.
-	var candidates []peer.ID
-	for p, providers := range byPublisher {
-		if gone(p) {
-			candidates = append(candidates, providers...)
-		}
-	}
-	providers, err := ServedOnlyBy(ctx, t.store, candidates, gone)
-	if err != nil {
-		return err
-	}
+// the meantime.
+func (t *Tracker) remove(id peer.ID, isDue func(*publisherEntry) bool) error {
 	var before store.PublisherState
-	st, done, err := t.store.RetirePublisher(id, providers, gone, t.now(), func(store.PublisherState) bool {
+	st, done, err := t.store.RetirePublisher(id, t.now(), func(store.PublisherState) bool {
 		t.mu.Lock()
 		defer t.mu.Unlock()
 		e := t.entries[id]
@@ -106,15 +93,14 @@ func (t *Tracker) remove(ctx context.Context, id peer.ID, byPublisher map[peer.I
 	}
 	// A sync that has reached the publisher just now may continue from the old progress. Stop it, and undo its writes.
 	t.syncs.Forget(id)
-	_, err = t.store.Release(id, providers, gone)
+	_, err = t.store.Release(id)
 	t.recordRemoval(id, before, st)
-	t.removed()
 	if !isGone(before.Phase) {
 		t.metrics.removed.Inc()
 		t.log.Warn("unresponsive publisher removed; its providers are removed unless they have another publisher",
-			"publisher", id, "providers", len(providers), "lastContact", before.Contact)
+			"publisher", id, "lastContact", before.Contact)
 	}
-	return errors.Join(err, t.SyncRevisits())
+	return err
 }
 
 // recordRemoval updates the entry of a publisher that the store has removed. before is the state on which the decision was based, and
@@ -142,22 +128,7 @@ func (t *Tracker) recordRemoval(id peer.ID, before, stored store.PublisherState)
 	t.wakeUp()
 }
 
-// ServedOnlyBy returns the candidate providers that have no publisher left. isGone reports whether a publisher is gone.
-func ServedOnlyBy(ctx context.Context, st *store.Store, candidates []peer.ID, isGone func(peer.ID) bool) (providers []peer.ID, err error) {
-	for _, p := range candidates {
-		only, err := st.ServedOnlyBy(ctx, p, isGone)
-		if err != nil {
-			return nil, err
-		}
-		if only {
-			providers = append(providers, p)
-		}
-	}
-	return providers, nil
-}
-
-// SyncRevisits starts a sync of each publisher that has ads to reprocess. These are ads that were skipped, and ads
-// whose content was indexed only through another publisher that has since been removed.
+// SyncRevisits starts a sync of each publisher that has ads to reprocess, or whose content was skipped during a freeze.
 func (t *Tracker) SyncRevisits() error {
 	ids, err := t.store.Revisits()
 	for _, id := range ids {

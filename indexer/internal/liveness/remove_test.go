@@ -31,18 +31,12 @@ func (w *world) vote(id peer.ID) (string, roleops.Forget) {
 	return w.tracker.Vote(role), roleops.Forget{Publisher: id, Since: role.Time}
 }
 
-// forget delivers a request of the assigner.
-func (w *world) forget(r roleops.Forget) error {
-	byPublisher, err := w.store.ProvidersByPublisher()
-	return errors.Join(err, w.tracker.RemoveExpired(w.t.Context(), r, byPublisher))
-}
-
 func TestMemberOnlyHidesUntilThePoolDecides(t *testing.T) {
 	t.Parallel()
 	w, dead := openMember(t, hourly)
 	w.pass(6 * time.Hour)
 	vote, request := w.vote(dead)
-	if err := w.forget(request); vote != "" || !errors.Is(err, ErrNotExpired) {
+	if err := w.tracker.RemoveExpired(request); vote != "" || !errors.Is(err, ErrNotExpired) {
 		t.Fatalf("before the publisher has expired, the vote is %q and a request results in %v", vote, err)
 	}
 
@@ -52,7 +46,7 @@ func TestMemberOnlyHidesUntilThePoolDecides(t *testing.T) {
 		t.Fatalf("the vote is %q, want %q", vote, roleops.ExpiryDue)
 	}
 	for range 2 {
-		if err := w.forget(request); err != nil {
+		if err := w.tracker.RemoveExpired(request); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -73,7 +67,7 @@ func TestMemberWithdrawsItsVote(t *testing.T) {
 		w.pass(12 * time.Hour)
 		_, request := w.vote(dead)
 		event(w, dead)
-		if err := w.forget(request); !errors.Is(err, ErrNotExpired) || !w.found(0) {
+		if err := w.tracker.RemoveExpired(request); !errors.Is(err, ErrNotExpired) || !w.found(0) {
 			t.Errorf("%s: the request results in %v, and the content is stored: %v", name, err, w.found(0))
 		}
 	}
@@ -96,7 +90,7 @@ func TestLateRequestDoesNotEndALaterRole(t *testing.T) {
 	w, dead := openMember(t, hourly)
 	w.pass(12 * time.Hour)
 	_, request := w.vote(dead)
-	if err := w.forget(request); err != nil {
+	if err := w.tracker.RemoveExpired(request); err != nil {
 		t.Fatal(err)
 	}
 	w.pass(time.Hour)
@@ -104,7 +98,7 @@ func TestLateRequestDoesNotEndALaterRole(t *testing.T) {
 	if vote, _ := w.vote(dead); vote != roleops.ExpiryDue || !w.tracker.IsInactive(dead) {
 		t.Fatalf("the new role has not inherited the silence: the vote is %q, and the state %+v", vote, w.state(dead))
 	}
-	if err := w.forget(request); !errors.Is(err, ErrNotExpired) {
+	if err := w.tracker.RemoveExpired(request); !errors.Is(err, ErrNotExpired) {
 		t.Errorf("the old request results in %v, want %v", err, ErrNotExpired)
 	}
 }
@@ -114,7 +108,7 @@ func TestMemberReportsAForgottenPublisherThatResponds(t *testing.T) {
 	w, dead := openMember(t, hourly)
 	w.pass(12 * time.Hour)
 	_, request := w.vote(dead)
-	if err := w.forget(request); err != nil {
+	if err := w.tracker.RemoveExpired(request); err != nil {
 		t.Fatal(err)
 	}
 	w.pass(50 * time.Hour)
@@ -157,7 +151,7 @@ func TestRemovalByAnOlderReleaseIsCompleted(t *testing.T) {
 			w.settle()
 			if pool != nil && phase == store.PhaseRemoved { // otherwise the indexer needs no decision
 				vote, request := w.vote(id)
-				if err := w.forget(request); vote != roleops.ExpiryDue || err != nil {
+				if err := w.tracker.RemoveExpired(request); vote != roleops.ExpiryDue || err != nil {
 					t.Fatalf("phase %s: the vote is %q, and the request results in %v", phase, vote, err)
 				}
 			}
@@ -182,7 +176,7 @@ func TestDepartedPublisherIsPurgedAfterItsLastPoll(t *testing.T) {
 	w.publish(1)
 	isKnownAfter := func(d time.Duration) bool {
 		w.pass(d)
-		if err := errors.Join(w.store.Inventory.SweepReleased(t.Context(), false), w.store.Compact(t.Context())); err != nil {
+		if err := w.store.Compact(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 		w.tracker.purge(t.Context(), nil)

@@ -75,9 +75,7 @@ type Config struct {
 	// Head fetches and verifies a publisher's head, and returns the address that has served it.
 	Head func(context.Context, peer.AddrInfo) (cid.Cid, multiaddr.Multiaddr, error)
 	// Resolver is nil unless the indexer connects to names that resolve to private addresses.
-	Resolver Resolver
-	// Removed is called after each removal, which can leave records of shared providers behind.
-	Removed    func()
+	Resolver   Resolver
 	Polling    PollConfig
 	Log        *slog.Logger
 	Registerer prometheus.Registerer
@@ -93,7 +91,6 @@ type Tracker struct {
 	pool     Pool
 	head     func(context.Context, peer.AddrInfo) (cid.Cid, multiaddr.Multiaddr, error)
 	resolver Resolver
-	removed  func()
 	cfg      PollConfig
 	log      *slog.Logger
 	metrics  *pollMetrics
@@ -162,7 +159,6 @@ func open(cfg Config, now func() time.Time) (*Tracker, error) {
 		pool:     cfg.Pool,
 		head:     cfg.Head,
 		resolver: cfg.Resolver,
-		removed:  cfg.Removed,
 		cfg:      cfg.Polling.withDefaults(),
 		log:      cfg.Log,
 		metrics:  newMetrics(cfg.Registerer),

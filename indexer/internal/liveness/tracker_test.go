@@ -140,6 +140,8 @@ func TestProvidersOfAReturnedPublisherStay(t *testing.T) {
 		t.Fatalf("the first dead publisher is %s; want removed", st.Phase)
 	}
 	w.dead[back], w.dead[gone] = false, true
+	w.tracker.Reached(back, nil)
+	w.publishFor(0, shared) // the indexer reads its chain again
 	w.pass(12 * time.Hour)
 	if a, b := w.state(back).Phase, w.state(gone).Phase; a != store.PhaseActive || b != store.PhaseRemoved {
 		t.Fatalf("the publisher that returned is %s, the other one %s", a, b)

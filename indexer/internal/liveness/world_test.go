@@ -17,6 +17,7 @@ import (
 	"github.com/multiformats/go-multihash"
 
 	"github.com/signpost-index/signpost/internal/base/text"
+	"github.com/signpost-index/signpost/internal/testutil/storefill"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -100,7 +101,7 @@ func openWorldWith(t *testing.T, dir string, clock time.Time, cfg Config) *world
 		t: t, store: st, clock: clock, syncs: &fakeSyncs{},
 		addrs: make(map[peer.ID]string), dead: make(map[peer.ID]bool), denied: make(map[peer.ID]bool),
 	}
-	cfg.Store, cfg.Head, cfg.Removed, cfg.Log = st, w.head, func() {}, slog.New(slog.DiscardHandler)
+	cfg.Store, cfg.Head, cfg.Log = st, w.head, slog.New(slog.DiscardHandler)
 	cfg.Admit = func(id peer.ID) error {
 		if _, assigned := st.Assignment(id); w.denied[id] || cfg.Pool != nil && !assigned {
 			return errors.New("not admitted")
@@ -164,21 +165,10 @@ func (w *world) publishFor(n int, provider peer.ID) peer.ID {
 	if w.tracker.pool != nil {
 		w.assign(id, 0)
 	}
-	ad := store.Ad{
-		AdRef:     store.AdRef{Ad: testCID(string(id)), Pos: 1 << 32},
-		Publisher: id, Provider: provider, ContextID: []byte(id), Metadata: []byte("m"),
-	}
-	aw, err := w.store.Begin(ad)
-	if err != nil {
-		w.t.Fatal(err)
-	}
-	defer aw.Abort()
-	if err := aw.Put([]multihash.Multihash{testMH(n)}); err != nil {
-		w.t.Fatal(err)
-	}
-	_, err = aw.Commit(store.Effect{Kind: store.EffectContent, Verdict: store.Applied,
-		Provider: &store.ProviderUpdate{Addrs: []string{"/dns/a"}, PublisherAddrs: []string{w.addrOf(id)}}})
-	if err != nil {
+	chain := storefill.NewChain(id, provider)
+	chain.Addrs = []string{"/dns/a"}
+	chain.Add(w.t, w.store.Reader, string(id), "m", testMH(n))
+	if err := w.store.SetPublisherAddrs(id, []string{w.addrOf(id)}); err != nil {
 		w.t.Fatal(err)
 	}
 	return id

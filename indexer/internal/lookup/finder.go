@@ -38,6 +38,8 @@ type Config struct {
 	Replica  *replica.Reporter
 	// UnannouncedLoss reports whether the store has lost postings, and frontends may not know that yet.
 	UnannouncedLoss func() bool
+	// LogsName is the same at exactly those indexers that share their logs.
+	LogsName string
 }
 
 // Finder serves lookups from this indexer's store. It never writes.
@@ -50,7 +52,8 @@ type Finder struct {
 
 // shared is the state that a Finder shares with the result of its ForRelay method.
 type shared struct {
-	cfg Config
+	cfg  Config
+	logs logsID
 	// records finds the records of multihashes in the store.
 	records *store.Lookups
 	// seenProviders caches the registry entries that lookups have read recently.
@@ -60,7 +63,7 @@ type shared struct {
 
 // New returns a Finder with empty caches.
 func New(cfg Config) Finder {
-	s := &shared{cfg: cfg, records: cfg.Store.Lookups}
+	s := &shared{cfg: cfg, logs: logsIDOf(cfg.LogsName), records: cfg.Store.Lookups}
 	s.seenProviders, _ = lru.New[peer.ID, *seenProvider](maxSeenProviders) // fails only for sizes below 1
 	s.extendedPeers.Age, s.extendedPeers.Rest = extendedFor, extendedRestFactor
 	return Finder{shared: s}

@@ -112,7 +112,7 @@ func (f Finder) appendResults(dst []find.ProviderResult, v *store.Value, origin 
 		contextual = parseExtended(set, f.cfg.Catalog.DialableAddrs)
 	}
 	first := len(dst)
-	dst = expand(dst, v, origin.info, origin.chain, contextual, f.cfg.Store.PlaceOf)
+	dst = expand(dst, v, origin.info, origin.chain, contextual, f.logs)
 	if extended := dst[first+1:]; len(extended) > 0 {
 		extended = slices.DeleteFunc(extended, func(r find.ProviderResult) bool { return f.cfg.Policy.Pool().Blocks(r.Provider.ID) })
 		dst = dst[:first+1+len(extended)]
@@ -126,18 +126,19 @@ func (f Finder) appendResults(dst []find.ProviderResult, v *store.Value, origin 
 // expand appends the results of a record to dst, in this order: the record's provider, the extended providers of the
 // record's context, and the chain-level extended providers. The last group is omitted if the context overrides it. The
 // arguments chain and contextual may be nil.
-func expand(dst []find.ProviderResult, v *store.Value, info *peer.AddrInfo, chain, contextual *parsedSet,
-	placeOf func(peer.ID, store.Position) store.Place) []find.ProviderResult {
-	at := placeOf(v.Publisher, v.Pos)
-	dst = append(dst, find.ProviderResult{ContextID: v.ContextID, Metadata: v.Metadata, Position: positionOf(at, false), Provider: info})
+func expand(
+	dst []find.ProviderResult, v *store.Value, info *peer.AddrInfo, chain, contextual *parsedSet, logs logsID,
+) []find.ProviderResult {
+	at := logs.positionOf(v)
+	dst = append(dst, find.ProviderResult{ContextID: v.ContextID, Metadata: v.Metadata, Position: at, Provider: info})
 	if contextual != nil {
-		dst = contextual.appendResults(dst, v, info, newerPlace(at, placeOf(contextual.Publisher, contextual.Pos)))
+		dst = contextual.appendResults(dst, v, info, extendedPosition(at, v, contextual.ExtendedSet))
 		if contextual.Override {
 			return dst
 		}
 	}
 	if chain != nil {
-		dst = chain.appendResults(dst, v, info, newerPlace(at, placeOf(chain.Publisher, chain.Pos)))
+		dst = chain.appendResults(dst, v, info, extendedPosition(at, v, chain.ExtendedSet))
 	}
 	return dst
 }
@@ -146,10 +147,10 @@ func expand(dst []find.ProviderResult, v *store.Value, info *peer.AddrInfo, chai
 // provider too. That entry yields a result only if its metadata differs from the record's. If the entry has no
 // addresses, the result uses those of mainProvider.
 func (set *parsedSet) appendResults(
-	dst []find.ProviderResult, v *store.Value, mainProvider *peer.AddrInfo, at store.Place,
+	dst []find.ProviderResult, v *store.Value, mainProvider *peer.AddrInfo, at find.Position,
 ) []find.ProviderResult {
 	for i, x := range set.Providers {
-		r := find.ProviderResult{ContextID: v.ContextID, Metadata: x.Metadata, Position: positionOf(at, true), Provider: &set.infos[i]}
+		r := find.ProviderResult{ContextID: v.ContextID, Metadata: x.Metadata, Position: at, Provider: &set.infos[i]}
 		if len(x.Metadata) == 0 {
 			r.Metadata = v.Metadata
 		}
@@ -162,27 +163,4 @@ func (set *parsedSet) appendResults(
 		dst = append(dst, r)
 	}
 	return dst
-}
-
-// newerPlace returns the chain and height to report for an extended provider's result. Two advertisements determine
-// such a result: one wrote the record, and the other wrote the set of extended providers. newerPlace returns the place
-// of the newer advertisement, or the zero Place if the two are not comparable.
-//
-// Any later update of the record or the set increases this height. If two indexers return different results, the one
-// with the greater height is therefore more recent.
-func newerPlace(record, set store.Place) store.Place {
-	switch {
-	case set.Chain != record.Chain || set.Height == 0:
-		return store.Place{}
-	case set.Height < record.Height:
-		return record
-	}
-	return set
-}
-
-func positionOf(at store.Place, extended bool) find.Position {
-	if at.Height == 0 {
-		return find.Position{}
-	}
-	return find.Position{Chain: at.Chain, Height: at.Height, Extended: extended}
 }

@@ -36,8 +36,8 @@ func TestExpansionFollowsTheContract(t *testing.T) {
 		t.Run(tc.name, func(t *testing.T) {
 			var got []string
 			info := &peer.AddrInfo{ID: v.Provider}
-			noPlace := func(peer.ID, store.Position) store.Place { return store.Place{} }
-			for _, r := range expand(nil, &v, info, parseExtended(tc.chain, httpath.Parse), parseExtended(tc.contextual, httpath.Parse), noPlace) {
+			chain, contextual := parseExtended(tc.chain, httpath.Parse), parseExtended(tc.contextual, httpath.Parse)
+			for _, r := range expand(nil, &v, info, chain, contextual, logsID{}) {
 				got = append(got, string(r.Provider.ID)+"/"+string(r.Metadata))
 			}
 			if diff := cmp.Diff(tc.want, got); diff != "" {

@@ -15,12 +15,10 @@ import (
 
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/api/health"
-	"github.com/signpost-index/signpost/indexer/internal/backfill"
 	"github.com/signpost-index/signpost/indexer/internal/damage"
 	"github.com/signpost-index/signpost/indexer/internal/diskwatch"
 	"github.com/signpost-index/signpost/indexer/internal/liveness"
 	"github.com/signpost-index/signpost/indexer/internal/policy"
-	"github.com/signpost-index/signpost/indexer/internal/reconcile"
 	"github.com/signpost-index/signpost/indexer/internal/replica"
 	"github.com/signpost-index/signpost/indexer/internal/replication"
 	"github.com/signpost-index/signpost/indexer/internal/restore"
@@ -29,7 +27,6 @@ import (
 	"github.com/signpost-index/signpost/internal/base/text"
 	"github.com/signpost-index/signpost/internal/base/wait"
 	"github.com/signpost-index/signpost/internal/cluster/poolmap"
-	"github.com/signpost-index/signpost/internal/content/recent"
 	"github.com/signpost-index/signpost/internal/features/follow"
 	"github.com/signpost-index/signpost/internal/replicas/holdings"
 	"github.com/signpost-index/signpost/store"
@@ -48,11 +45,8 @@ type Config struct {
 	Liveness       *liveness.Tracker
 	Ingester       *ingest.Ingester
 	Disk           *diskwatch.Watch
-	Reconciler     *reconcile.Reconciler
 	PoolMap        *poolmap.Keeper
-	Copier         *backfill.Copier
-	Member         *replication.Member // nil unless the pool has segments
-	Recent         *recent.Cache       // nil unless the indexer repairs replicas together with other members
+	Member         *replication.Member // nil unless the indexer shares its logs with a pool
 	Damage         *damage.Record
 	Restored       *restore.Tracker
 	Replica        *replica.Reporter
@@ -109,9 +103,6 @@ func (o *Operator) RemoveProvider(ctx context.Context, provider peer.ID) error {
 			return err
 		}
 	}
-	if p, ok, _ := o.cfg.Store.Provider(provider); ok { // RemoveProvider reports an unreadable store
-		o.cfg.Recent.Forget(p.Publisher) // so that no repair brings the provider back
-	}
 	known, err := o.cfg.Store.RemoveProvider(provider)
 	if err != nil {
 		return err
@@ -119,7 +110,6 @@ func (o *Operator) RemoveProvider(ctx context.Context, provider peer.ID) error {
 	if !known {
 		return fmt.Errorf("provider %w", admin.ErrNotFound)
 	}
-	o.cfg.Reconciler.SweepSoon()
 	o.cfg.Log.Warn("provider removed on request, with all its content", "provider", provider)
 	return nil
 }
@@ -185,7 +175,7 @@ func (o *Operator) MarkWhole(_ context.Context, force bool) error {
 			return err
 		}
 	}
-	replicated := (o.cfg.Recent != nil || o.cfg.Member != nil) && o.cfg.PoolMap.Replicas() > 1
+	replicated := o.cfg.Member != nil && o.cfg.PoolMap.Replicas() > 1
 	if err := o.cfg.Damage.Accept(force && (replicated || o.cfg.Damage.Incomplete())); err != nil {
 		return err
 	}

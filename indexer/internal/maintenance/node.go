@@ -27,7 +27,6 @@ func (o *Operator) Node(ctx context.Context) (admin.NodeStatus, error) {
 	s.PoolMapVersion = o.cfg.PoolMap.Version()
 	s.Replicas = o.cfg.Replica.ReliableReplicas()
 	s.AwaySeconds = o.cfg.AwayFor().Seconds()
-	s.Copies = o.cfg.Copier.Progress()
 	if o.cfg.Member != nil {
 		s.Copies, s.Finished, s.SegmentRoom = o.cfg.Member.Copies(), o.cfg.Member.Finished(), o.cfg.Member.Room()
 	}
@@ -36,7 +35,6 @@ func (o *Operator) Node(ctx context.Context) (admin.NodeStatus, error) {
 	s.Publishers, s.PendingAds = st.Inventory.Counts()
 	s.LostShare, s.Unwritable = st.Condition().LostShare, o.cfg.Replica.Unwritable()
 	s.Damaged = o.cfg.Damage.Detail() != ""
-	s.Compares = o.cfg.Recent != nil || o.cfg.Member != nil
 	s.Rules = o.cfg.Rules()
 	s.Conditions = o.cfg.Board.Report().Conditions
 	left, passedOver, err := o.reindexing()

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 
 	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
@@ -86,32 +85,8 @@ func (o *Operator) Requeue(_ context.Context, ad cid.Cid) error {
 }
 
 // Skip implements admin.IngestOperator.
-func (o *Operator) Skip(ctx context.Context, publisher peer.ID, ad cid.Cid, reason string) error {
-	return o.skip(ctx, publisher, ad, reason, false)
-}
-
-// SkipAcceptingLoss is like the method of admin.Client.
-func (o *Operator) SkipAcceptingLoss(ctx context.Context, publisher peer.ID, ad cid.Cid, reason string) error {
-	return o.skip(ctx, publisher, ad, reason, true)
-}
-
-func (o *Operator) skip(ctx context.Context, publisher peer.ID, ad cid.Cid, reason string, acceptLoss bool) error {
-	scans, err := o.cfg.Store.Scans(publisher)
-	if err != nil {
-		return err
-	}
-	isGap := slices.ContainsFunc(scans, func(scan store.Scan) bool { return scan.Next == ad })
-	if isGap && o.cfg.Member == nil {
-		if err := o.cfg.Copier.MergeBeforeSkip(ctx, publisher, ad, acceptLoss); err != nil {
-			return err
-		}
-	}
-	err = o.cfg.Ingester.Skip(publisher, ad, reason)
-	wasUnobtainable := o.cfg.Copier.SkipUnobtainable(publisher, ad)
-	if errors.Is(err, ingest.ErrNotPending) && (isGap || wasUnobtainable) {
-		return nil // the merge has closed the gap, or the ingester was not waiting for it
-	}
-	return adError(err)
+func (o *Operator) Skip(_ context.Context, publisher peer.ID, ad cid.Cid, reason string) error {
+	return adError(o.cfg.Ingester.Skip(publisher, ad, reason))
 }
 
 // adError wraps an ingester error in the corresponding admin sentinel.

@@ -7,11 +7,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/libp2p/go-libp2p/core/peer"
-
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/admin"
-	"github.com/signpost-index/signpost/indexer/internal/apiform"
 	"github.com/signpost-index/signpost/internal/features/metering"
 	"github.com/signpost-index/signpost/store"
 )
@@ -135,7 +132,7 @@ func (m *Meter) ServeMember(w http.ResponseWriter, r *http.Request) {
 // count computes the counts of a store.
 func count(ctx context.Context, st *store.Store, replicas int) (*metering.Member, error) {
 	start := time.Now()
-	counts, multihashes, err := st.Bulk.Metering(ctx)
+	counts, multihashes, err := st.Metering(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -151,28 +148,12 @@ func count(ctx context.Context, st *store.Store, replicas int) (*metering.Member
 		m.Providers = append(m.Providers, metering.Provider{
 			ProviderID: id.String(), Multihashes: n.Multihashes, Slots: n.Slots, Protocols: n.Protocols,
 		})
-		chain, err := chainOf(st, id)
+		_, publisher, _, err := st.ProviderEntry(id)
 		if err != nil {
 			return nil, err
 		}
-		chain.Protocols = n.Protocols
-		m.Chains[id.String()] = chain
+		m.Chains[id.String()] = metering.Chain{Publisher: publisher.String(), Protocols: n.Protocols}
 	}
 	m.SortProviders()
 	return m, nil
-}
-
-// chainOf returns which ads of a provider's chain the indexer stores. If the publisher is not assigned to the indexer,
-// chainOf returns the whole chain.
-func chainOf(st *store.Store, provider peer.ID) (metering.Chain, error) {
-	_, publisher, _, err := st.ProviderEntry(provider)
-	chain := metering.Chain{Publisher: publisher.String(), Ranges: []admin.Range{{}}}
-	if err != nil || publisher == "" {
-		return chain, err
-	}
-	role, ok, err := st.RoleState(publisher)
-	if ok {
-		chain.Ranges = apiform.Ranges(role.Ranges)
-	}
-	return chain, err
 }

@@ -1,7 +1,7 @@
 // Package policy decides which publishers an indexer accepts, and for which providers they may publish.
 //
 // A member of a pool combines its own rules with the pool's policy (package poolpolicy). It treats a publisher that the pool denies
-// like one that is unreachable, except that its content never expires: replicas are copied and merged between indexers, so that drains
+// like one that is unreachable, except that its content never expires: replicas are copied between indexers, so that drains
 // finish and a block can be lifted without loss.
 //
 // The rules are an immutable value behind an atomic pointer, so lookups read them without a lock. A change is stored
@@ -110,9 +110,9 @@ func (k *Keeper) Replicates(id peer.ID) bool {
 	return p.allowed(id) || p.pool.Blocks(id)
 }
 
-// MayMerge is like MayPublish, for content from another replica. The pool's list of publishers does not apply to such content, which
-// was ingested before the list changed.
-func (k *Keeper) MayMerge(publisher, provider peer.ID) bool {
+// MayTakeOver is like MayPublish, for a provider that a frozen indexer hands off. The pool's list of publishers does not apply to it,
+// because it was ingested before the list changed.
+func (k *Keeper) MayTakeOver(publisher, provider peer.ID) bool {
 	p := k.current.Load()
 	return k.Replicates(publisher) && k.Replicates(provider) && (p.delegated(publisher, provider) || p.pool.HasDelegated(provider))
 }

@@ -46,9 +46,6 @@ func (r *Readmitter) Check() {
 		if ads == 0 && exact || r.Policy.Admit(id) != nil {
 			continue
 		}
-		if request, _, _ := r.Store.Revisit(id); request.Copied || request.Follow {
-			continue // wait until the older content has been copied from another indexer, and its removals have been applied
-		}
 		now := attempt{ads, conditions{current, r.Store.Recovered(), r.Store.Takes(id), r.gaps(id)}}
 		if last := r.last[id]; now.ads > last.ads || now.conditions != last.conditions {
 			if err := r.Store.AddRevisit(id, store.Revisit{Ads: []cid.Cid{rejected.ByPolicy}}); err != nil {

@@ -17,7 +17,6 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/api/find"
 	"github.com/signpost-index/signpost/indexer/internal/apiform"
-	"github.com/signpost-index/signpost/indexer/internal/handover"
 	"github.com/signpost-index/signpost/ingest"
 	"github.com/signpost-index/signpost/internal/cluster/httpclients"
 	"github.com/signpost-index/signpost/store"
@@ -69,14 +68,14 @@ func (k *Keeper) Preferred(context.Context) ([]peer.ID, error) {
 }
 
 // Assign implements admin.Indexer.
-func (k *Keeper) Assign(ctx context.Context, publisher peer.ID) error {
+func (k *Keeper) Assign(_ context.Context, publisher peer.ID) error {
 	if err := k.assignerMode(); err != nil {
 		return err
 	}
 	if k.isAssigned(publisher) {
 		return admin.ErrAlreadyAssigned
 	}
-	return frozenKind(k.open(ctx, []peer.ID{publisher})[publisher])
+	return frozenKind(k.open([]peer.ID{publisher})[publisher])
 }
 
 // frozenKind converts store.ErrFrozen, which occurs if the indexer freezes during a call, to admin.ErrFrozen.
@@ -128,13 +127,7 @@ func (k *Keeper) Handoff(ctx context.Context, publisher peer.ID, h admin.Handoff
 	if len(infos) == 0 {
 		return fmt.Errorf("%w: frozen indexer %s knows no provider of publisher %s", admin.ErrNotFound, h.FrozenID, publisher)
 	}
-	t := store.Takeover{Publisher: publisher, From: h.FrozenID, Time: time.Now()}
-	var addrs []multiaddr.Multiaddr
-	if t.Providers, t.Mark, addrs, err = k.cfg.Handover.ConvertProviders(publisher, infos, nil); err != nil {
-		return err
-	}
-	contact := handover.Contact{AddrInfo: peer.AddrInfo{ID: publisher, Addrs: addrs}}
-	return frozenKind(k.cfg.Handover.TakeOver([]store.Takeover{t}, []handover.Contact{contact})[0])
+	return frozenKind(k.cfg.Handover.TakeOver(publisher, h.FrozenID, infos))
 }
 
 // frozenProviders fetches the providers of publisher from a frozen indexer. The handoff protocol uses only the scheme
@@ -165,19 +158,9 @@ func (k *Keeper) Freeze(context.Context) error {
 }
 
 // Sync implements admin.Indexer.
-func (k *Keeper) Sync(ctx context.Context, publisher peer.ID, o admin.SyncOptions) error {
-	isFullResync := o.Resync && o.Depth <= 0 && !o.Ad.Defined() && o.Addr == nil
-	as, assigned := k.cfg.Store.Assignment(publisher)
-	if k.cfg.Member != nil && o.Resync && assigned && as.Role != store.RoleOwner {
+func (k *Keeper) Sync(_ context.Context, publisher peer.ID, o admin.SyncOptions) error {
+	if a, assigned := k.cfg.Store.Assignment(publisher); o.Resync && assigned && a.Role != store.RoleOwner {
 		return apiform.ErrNotOwner
-	}
-	if k.cfg.Member == nil && assigned && isFullResync {
-		if k.cfg.Policy.Admit(publisher) != nil {
-			return admin.ErrNotAllowed
-		}
-		if reprocess, err := k.cfg.Handover.PrepareResync(ctx, publisher, as.Role); err != nil || !reprocess {
-			return err
-		}
 	}
 	opts := ingest.SyncOptions{Depth: o.Depth, StopAt: o.Ad, Resync: o.Resync}
 	if o.Addr != nil {

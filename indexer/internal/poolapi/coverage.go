@@ -1,14 +1,11 @@
 package poolapi
 
 import (
-	"cmp"
 	"context"
-	"slices"
 	"time"
 
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/indexer/internal/apiform"
-	"github.com/signpost-index/signpost/internal/base/text"
 	"github.com/signpost-index/signpost/internal/base/wait"
 	"github.com/signpost-index/signpost/internal/cluster/roleops"
 	"github.com/signpost-index/signpost/internal/replicas/holdings"
@@ -23,8 +20,8 @@ type coverageReport struct {
 	err     error // of the last update
 	// header has the fields of the last successful update, except for the publishers. It is nil before the first one.
 	header *admin.Coverage
-	// frozen and replicated are the conditions under which the entries were built.
-	frozen, replicated bool
+	// replicated is the value for which the checkpoints were last passed to Config.Replica.
+	replicated bool
 }
 
 // page returns the report for a client with the given cursor, with a limited number of entries. r.header must not be nil.
@@ -34,7 +31,7 @@ func (r *coverageReport) page(cursor string, limit int) admin.Coverage {
 	return c
 }
 
-// Coverage returns which ads of each publisher's chain the indexer stores durably. The result is cached, and may be up
+// Coverage returns what the indexer stores durably of each publisher. The result is cached, and may be up
 // to Config.CoverageAge old.
 func (k *Keeper) Coverage(ctx context.Context) (admin.Coverage, error) {
 	return k.pollCoverage(ctx, "", unpaged)
@@ -85,16 +82,13 @@ func (k *Keeper) updateCoverage() error {
 	c.Frozen = frozen.Frozen && (held > holdings.ReliedOn || frozen.By != admin.FrozenByMaintenance) && k.cfg.Store.Frozen()
 
 	r, replicated := &k.covered, k.cfg.PoolMap.Replicas() > 1
-	if r.frozen != c.Frozen || r.replicated != replicated {
-		r.frozen, r.replicated = c.Frozen, replicated
+	if r.replicated != replicated {
+		r.replicated = replicated
 		r.invalidate()
 	}
 	k.cfg.Store.ChangeLog.Note(k.notice.expire()...)
 	changes := r.changes()
-	compared := k.cfg.Repairer.Compared()
-	states, ended, err := r.update(changes, func(st store.RoleState) *admin.CoveredPublisher {
-		return k.coverageOf(st, c.Frozen, compared[st.Publisher])
-	})
+	states, ended, err := r.update(changes, k.coverageOf)
 	if err != nil {
 		return err
 	}
@@ -117,110 +111,19 @@ func (k *Keeper) updateCoverage() error {
 }
 
 // coverageOf returns the entry for one role, or nil if the report omits it.
-func (k *Keeper) coverageOf(st store.RoleState, frozen bool, compared []string) *admin.CoveredPublisher {
+func (k *Keeper) coverageOf(st store.RoleState) *admin.CoveredPublisher {
 	if k.cfg.Liveness.IsGone(st.Publisher) || k.cfg.Liveness.Vote(st) == roleops.ExpiryDue {
 		return nil // its content has expired, so no lookup depends on it
 	}
-	if _, withdrawn := k.notice.withdrawn.Load(st.Publisher); withdrawn {
-		return nil
-	}
+	role := apiform.PublisherRole(st, false)
+	var err error
 	if k.cfg.Member != nil {
-		return k.coverageOfLog(st)
+		err = k.cfg.Member.Describe(&role)
 	}
-	p := &admin.CoveredPublisher{
-		Publisher: st.Publisher, Role: apiform.Role(st.Role), Ranges: apiform.Ranges(st.Ranges),
-		Mark: apiform.CID(st.Ad), Height: st.Height, Top: st.Top, BeyondGap: apiform.CID(st.BeyondGap),
-		OffChain: st.OffChain, OffChainParts: st.OffChainParts, Above: st.AppliedAbove, AboveHeight: st.AboveHeight, Unsure: st.Uncounted(),
-		Ahead: st.Ahead, Unreachable: k.cfg.Liveness.IsFailing(st.Publisher), Hidden: k.cfg.Liveness.IsInactive(st.Publisher),
-		Spans: apiform.Spans(st.Spans), Borrowed: apiform.Spans(st.Borrowed), Layout: apiform.Layout(st),
+	return &admin.CoveredPublisher{
+		Publisher: role.Publisher, Role: role.Role, Log: role.Log, Mark: role.Mark, Height: role.Height,
+		Unsure:      err != nil, // a log that cannot be read promises nothing, so frontends must need the indexer
+		Unreachable: k.cfg.Liveness.IsFailing(st.Publisher), Hidden: k.cfg.Liveness.IsInactive(st.Publisher),
+		Releasing: k.notice.isNamed(st.Publisher),
 	}
-	p.Releasing = k.notice.isNamed(st.Publisher)
-	p.Layout = k.dividedLayout(st, p.Layout)
-	p.Unsure = p.Unsure || st.Unordered && !p.Unreachable && !k.cfg.Policy.Pool().Denies(st.Publisher)
-	p.More, p.Walking, p.Following = p.Unsure, st.Walks > 0, st.Following
-	p.Reading = st.Walks > st.Gaps
-	skimmed := k.cfg.Store.Skimmed.Progress(st.Publisher)
-	p.Ahead += skimmed.Ads
-	p.Walking = p.Walking && !skimmed.Complete
-	p.ExactHeight = st.Height > 0 && k.cfg.Store.PlaceOf(st.Publisher, st.Pos).Height == st.Height
-	if n := len(p.Ranges); n > 0 && p.Ranges[n-1].To != "" {
-		p.Mark = p.Ranges[n-1].To // the content of later ads was skipped
-	}
-	if passed := cmp.Or(apiform.CID(st.Passed.Ad), apiform.CID(st.Ad)); passed != p.Mark {
-		p.Passed = passed
-	}
-	p.Also = text.All(st.Also())
-	if st.Role == store.RoleHolder && st.Filled && len(p.Also) == 0 {
-		p.Also = []string{p.Spans[0].To} // the holder has more than its ranges
-	}
-	p.ExtraAds, p.HasExtraAds = k.cfg.Repairer.ExtraAds(st.Assignment)
-	if st.Role == store.RoleHolder {
-		p.EndHeight, p.Compared = k.endHeight(st), compared
-	} else if k.cfg.Repairer != nil {
-		p.Retried = k.cfg.Repairer.Retried(st)
-	}
-	// A frozen indexer reports no gaps. A gap is content that is not stored yet, whereas a frozen indexer skips the
-	// content of all further ads.
-	if !frozen && st.Role == store.RoleOwner && (st.Pending > 0 || st.Walks > 0) {
-		k.gaps(p, st.FailedSkipped)
-	}
-	return p
-}
-
-// endHeight returns the value of admin.CoveredPublisher.EndHeight for a holder.
-func (k *Keeper) endHeight(st store.RoleState) uint64 {
-	if st.Filled {
-		return 0
-	}
-	if len(st.Also()) > 0 {
-		return st.AlsoHeight
-	}
-	if len(st.Ranges) == 0 || !st.Ranges[len(st.Ranges)-1].To.Defined() {
-		return 0
-	}
-	end, known, err := k.cfg.Store.AdState(st.Ranges[len(st.Ranges)-1].To)
-	if err != nil || !known || end.Publisher != st.Publisher {
-		return 0
-	}
-	return k.cfg.Store.PlaceOf(st.Publisher, end.Pos).Height
-}
-
-// gaps adds to p.Gaps the ads after the checkpoint that are known but whose content is not stored yet.
-func (k *Keeper) gaps(p *admin.CoveredPublisher, skipped []store.AdRef) {
-	progress := k.cfg.Store.DurableProgress(p.Publisher)
-	p.More = p.More || progress.Pending > len(progress.Holes)
-	add := func(ad string) {
-		if len(p.Gaps) == admin.MaxOfferedAds {
-			p.More = true
-			return
-		}
-		p.Gaps = append(p.Gaps, ad)
-	}
-	for _, sc := range progress.Scans {
-		add(apiform.CID(sc.Next))
-	}
-	byPosition := func(a, b store.AdRef) int { return cmp.Compare(a.Pos, b.Pos) }
-	for _, ad := range slices.SortedFunc(slices.Values(slices.Concat(skipped, progress.Holes)), byPosition) {
-		add(apiform.CID(ad.Ad))
-	}
-	if len(skipped) == 0 && progress.AppliedCount > 0 && apiform.CID(progress.Mark.Ad) == p.Mark {
-		offsets := gapOffsets(progress)
-		p.GapOffsets = offsets[:min(len(offsets), len(p.Gaps))]
-	}
-}
-
-// gapOffsets returns the value of admin.CoveredPublisher.GapOffsets. It ends where the list of applied ads is truncated.
-func gapOffsets(progress store.Progress) []uint64 {
-	offsets := make([]uint64, len(progress.Scans), len(progress.Scans)+len(progress.Holes))
-	applied := 0
-	for i, hole := range progress.Holes {
-		for applied < len(progress.Applied) && progress.Applied[applied].Pos < hole.Pos {
-			applied++
-		}
-		if applied == len(progress.Applied) && applied < progress.AppliedCount {
-			break
-		}
-		offsets = append(offsets, uint64(applied+i+1))
-	}
-	return offsets
 }

@@ -8,6 +8,8 @@ import (
 	"github.com/signpost-index/signpost/indexer/internal/apiform"
 	"github.com/signpost-index/signpost/internal/base/text"
 	"github.com/signpost-index/signpost/internal/base/wait"
+	"github.com/signpost-index/signpost/internal/content/segment"
+	"github.com/signpost-index/signpost/internal/replicas/placement"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -61,11 +63,12 @@ func (k *Keeper) pollRoles(ctx context.Context, knownVersion, cursor string, lim
 }
 
 // returned returns the value of admin.Roles.Returned.
-func (k *Keeper) returned() (offers []admin.Offer) {
+func (k *Keeper) returned() (returned []admin.ReturnedPublisher) {
 	for _, a := range k.cfg.Liveness.Returned() {
-		offers = append(offers, admin.Offer{Publisher: a.Publisher.ID, Addrs: text.All(a.Publisher.Addrs), Mark: apiform.CID(a.Head)})
+		returned = append(returned,
+			admin.ReturnedPublisher{Publisher: a.Publisher.ID, Addrs: text.All(a.Publisher.Addrs), Head: apiform.CID(a.Head)})
 	}
-	return offers
+	return returned
 }
 
 // updateRoles brings k.roles up to date. The caller must hold its lock.
@@ -77,50 +80,31 @@ func (k *Keeper) updateRoles() error {
 	_, _ = k.cfg.Reader.ProvidersByPublisher() // notes the publishers whose providers have changed; roles report an error
 	changes := k.roles.changes()
 	changes.Publishers = k.cfg.Reader.WithDependents(changes.Publishers)
-	compared := k.cfg.Repairer.Compared()
-	_, _, err := k.roles.update(changes, func(st store.RoleState) *admin.PublisherRole {
-		role := k.roleOf(st)
-		role.Compared = compared[st.Publisher]
-		return &role
-	})
+	_, _, err := k.roles.update(changes, k.roleOf)
 	return err
 }
 
-// roleOf sets all fields of a role except Compared.
-func (k *Keeper) roleOf(st store.RoleState) admin.PublisherRole {
+// roleOf returns the entry for one role.
+func (k *Keeper) roleOf(st store.RoleState) *admin.PublisherRole {
 	role := k.cfg.Reader.Role(st)
-	role.Expiry, role.Following = k.cfg.Liveness.Vote(st), st.Following
+	role.Expiry = k.cfg.Liveness.Vote(st)
 	role.MultihashesPerSecond, role.RateWeight = k.cfg.Rates.Rate(st.Publisher)
 	role.IndexSeconds = max(k.cfg.Lag.Of(st.Publisher).Seconds(), k.cfg.Ingester.IndexSeconds(st.Publisher))
 	if role.Mark == "" && role.Pending == 0 && role.Gaps == 0 {
 		k.addUnfetched(&role)
 	}
-	if k.cfg.Member == nil && k.cfg.Store.Reader != nil {
+	if k.cfg.Member == nil {
 		k.addUnsharedLog(&role)
 	}
-	if role.Log != nil {
-		return role
-	}
-	role.Layout = k.dividedLayout(st, role.Layout)
-	if top, bytes := k.cfg.Copier.Unfilled(st.Publisher); bytes > 0 {
-		role.UnfilledTo, role.UnfilledBytes = apiform.CID(top), bytes
-	}
-	if tops := k.cfg.Copier.Unobtainable(st.Publisher); len(tops) > 0 {
-		role.Layout = cmp.Or(role.Layout, new(admin.Layout))
-		role.Layout.Unobtainable = tops
-	}
-	merges := k.cfg.Copier.MergeStatus(st.Publisher)
-	role.Stranded = merges.Stranded
-	if role.Layout != nil {
-		role.Layout.Merged = merges.Exhausted
-	}
-	if k.cfg.Repairer != nil {
-		role.GivenUp = k.cfg.Store.Rejections.Digest(st.Publisher)
-		// Retried also depends on the time. The publisher is then lagging, and so is noted at each measurement of the lag.
-		role.Retried = k.cfg.Repairer.Retried(st)
-		role.ExtraAds, role.HasExtraAds = k.cfg.Repairer.ExtraAds(st.Assignment)
-	}
-	return role
+	return &role
+}
+
+// addUnsharedLog adds the report of a member that has no index secret. No other member has its names, so none can stand in for it.
+func (k *Keeper) addUnsharedLog(role *admin.PublisherRole) {
+	report, err := k.cfg.Store.Reader.Logs.Report(role.Publisher)
+	report.Role = segment.Owner // even if nothing has been read yet
+	role.Log = &admin.Log{Report: report, Duty: placement.Read}
+	role.Unsure = err != nil
 }
 
 // addUnfetched sets role.LastError if the indexer has never had an address at which to try the publisher.

@@ -2,7 +2,6 @@ package poolapi
 
 import (
 	"context"
-	"slices"
 	"sync"
 	"time"
 
@@ -22,8 +21,6 @@ type releaseNotice struct {
 	announced    time.Time // when give was last called
 	// named has the publishers that an assigner has recently announced. Their notices end in expire.
 	named map[peer.ID]period
-
-	withdrawn sync.Map // the peer IDs of the publishers that the coverage report omits; see Keeper.releaseWithNotice
 }
 
 // period is the time during which one publisher's release is announced.
@@ -109,13 +106,14 @@ func (n *releaseNotice) isAnnounced() bool {
 
 // during gives notice, waits until frontends have had the time to learn of it, and then calls release. It does not call release if
 // ctx ends first. It waits for at least minWait.
-func (n *releaseNotice) during(ctx context.Context, minWait time.Duration, release func() error) error {
+func (n *releaseNotice) during(ctx context.Context, minWait time.Duration, release func()) error {
 	since := n.update(+1)
 	defer n.update(-1)
 	if !wait.For(ctx, max(minWait, holdings.ReleaseNoticeDelay-time.Since(since))) {
 		return context.Cause(ctx)
 	}
-	return release()
+	release()
+	return nil
 }
 
 // update changes the number of releases in progress, and extends the notice. It returns when the notice began.
@@ -139,28 +137,4 @@ func (k *Keeper) AnnounceRelease(_ context.Context, publishers []peer.ID) ([]adm
 	k.notice.give()
 	k.cfg.Store.ChangeLog.Note(k.notice.name(publishers)...)
 	return k.outcomes(publishers, nil), nil
-}
-
-// releaseWithNotice calls release once frontends no longer rely on this indexer for the publishers.
-//
-// The planner announces its releases, and they leave enough replicas. An operator's discard is not announced, and may leave only a
-// replica that frontends do not query, because it is behind this one. The coverage report therefore omits such publishers in advance.
-func (k *Keeper) releaseWithNotice(ctx context.Context, publishers []peer.ID, release func() error) error {
-	hasAds := func(id peer.ID) bool {
-		_, known, err := k.cfg.Store.Newest(id)
-		return known || err != nil
-	}
-	if k.notice.isAnnounced() || !slices.ContainsFunc(publishers, hasAds) {
-		return k.notice.during(ctx, k.notice.remainingFor(publishers), release)
-	}
-	for _, id := range publishers {
-		k.notice.withdrawn.Store(id, true)
-	}
-	k.cfg.Store.ChangeLog.Note(publishers...)
-	err := k.notice.during(ctx, holdings.ReleaseNoticeDelay, release)
-	for _, id := range publishers {
-		k.notice.withdrawn.Delete(id)
-	}
-	k.cfg.Store.ChangeLog.Note(publishers...)
-	return err
 }

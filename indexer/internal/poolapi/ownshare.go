@@ -3,6 +3,7 @@ package poolapi
 import (
 	"context"
 	"slices"
+	"time"
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
@@ -10,7 +11,7 @@ import (
 	"github.com/signpost-index/signpost/store"
 )
 
-// UseOwnShare closes the ranges of all publishers but the given ones, and unfreezes a full indexer; see roleops.OwnSharePath.
+// UseOwnShare stops storing the new content of all publishers but the given ones, and unfreezes a full indexer; see roleops.OwnSharePath.
 func (k *Keeper) UseOwnShare(ctx context.Context, own []peer.ID) ([]admin.Outcome, error) {
 	if err := k.batchMode(len(own)); err != nil {
 		return nil, err
@@ -25,10 +26,11 @@ func (k *Keeper) UseOwnShare(ctx context.Context, own []peer.ID) ([]admin.Outcom
 		}
 	}
 	for batch := range slices.Chunk(followed, admin.MaxBatch) {
-		if _, err := k.Close(ctx, batch); err != nil {
+		if err := k.cfg.Store.CloseRoles(batch, time.Now()); err != nil {
 			return nil, err
 		}
 	}
+	k.cfg.Log.Info("stopped storing the new content of followed publishers", "publishers", len(followed))
 	if err := k.cfg.Disk.UseShare(ctx); err != nil {
 		return nil, err
 	}

@@ -14,14 +14,12 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/api/admin"
-	"github.com/signpost-index/signpost/indexer/internal/backfill"
 	"github.com/signpost-index/signpost/indexer/internal/damage"
 	"github.com/signpost-index/signpost/indexer/internal/diskwatch"
 	"github.com/signpost-index/signpost/indexer/internal/growth"
 	"github.com/signpost-index/signpost/indexer/internal/handover"
 	"github.com/signpost-index/signpost/indexer/internal/lag"
 	"github.com/signpost-index/signpost/indexer/internal/liveness"
-	"github.com/signpost-index/signpost/indexer/internal/peersync"
 	"github.com/signpost-index/signpost/indexer/internal/policy"
 	"github.com/signpost-index/signpost/indexer/internal/reading"
 	"github.com/signpost-index/signpost/indexer/internal/reconcile"
@@ -55,11 +53,9 @@ type Config struct {
 	Reconciler   *reconcile.Reconciler
 	Handover     *handover.Handover
 	PoolMap      *poolmap.Keeper
-	Copier       *backfill.Copier
 	Replica      *replica.Reporter
 	Reader       *reading.Reader
-	Repairer     *peersync.Repairer  // may be nil
-	Member       *replication.Member // nil unless the pool has segments
+	Member       *replication.Member // nil without an index secret
 	Damage       *damage.Record
 	Rates        *growth.Rates
 	Log          *slog.Logger
@@ -93,16 +89,15 @@ func (k *Keeper) batchMode(n int) error {
 }
 
 // Open implements admin.RoleKeeper.
-func (k *Keeper) Open(ctx context.Context, publishers []peer.ID) ([]admin.Outcome, error) {
+func (k *Keeper) Open(_ context.Context, publishers []peer.ID) ([]admin.Outcome, error) {
 	if err := k.batchMode(len(publishers)); err != nil {
 		return nil, err
 	}
-	return k.outcomes(publishers, k.open(ctx, publishers)), nil
+	return k.outcomes(publishers, k.open(publishers)), nil
 }
 
-// open makes the indexer the owner of the publishers. For a new publisher, the indexer copies the content from another
-// indexer if possible, and otherwise syncs the chain from the publisher.
-func (k *Keeper) open(ctx context.Context, publishers []peer.ID) map[peer.ID]error {
+// open makes the indexer an owner of the publishers, and returns the errors by publisher.
+func (k *Keeper) open(publishers []peer.ID) map[peer.ID]error {
 	errs := make(map[peer.ID]error, len(publishers))
 	var allowed []peer.ID
 	for _, id := range publishers {
@@ -112,60 +107,60 @@ func (k *Keeper) open(ctx context.Context, publishers []peer.ID) map[peer.ID]err
 			allowed = append(allowed, id)
 		}
 	}
+	own := k.ownAlone
 	if k.cfg.Member != nil {
-		k.own(allowed, errs)
-		return errs
+		own = k.ownWithOthers
 	}
-	// A busy member can take longer than the assigner waits. The assigner then allows for the call to succeed a little later.
-	adopted := k.cfg.Copier.Adopt(context.WithoutCancel(ctx), backfill.OpenTimeout, allowed)
-	allowed = slices.DeleteFunc(allowed, func(id peer.ID) bool {
-		if adopted[id] {
-			errs[id] = nil
-		}
-		return adopted[id]
-	})
-	isNew := k.cfg.Handover.NewChains(allowed)
-	for n, err := range k.cfg.Store.Open(allowed, time.Now()) {
-		id := allowed[n]
-		if errs[id] = err; err == nil {
-			if isNew[id] {
-				k.cfg.Liveness.Assigned(id, 0)
-			}
-			k.cfg.Liveness.Sync(peer.AddrInfo{ID: id})
-			k.cfg.Log.Debug("publisher owned", "publisher", id)
+	for n, err := range own(allowed) {
+		errs[allowed[n]] = err
+	}
+	return errs
+}
+
+// ownWithOthers makes a member that shares its logs an owner of publishers. It returns an error or nil for each.
+func (k *Keeper) ownWithOthers(publishers []peer.ID) []error {
+	if k.cfg.Store.Frozen() {
+		return slices.Repeat([]error{store.ErrFrozen}, len(publishers))
+	}
+	errs := k.cfg.Member.Own(publishers)
+	for n, err := range errs {
+		if errors.Is(err, store.ErrLogBusy) {
+			errs[n] = fmt.Errorf("%w: %w", admin.ErrBusy, err)
 		}
 	}
 	return errs
 }
 
-// Backfill implements admin.RoleKeeper.
-func (k *Keeper) Backfill(_ context.Context, publishers []peer.ID) ([]admin.Outcome, error) {
-	if err := k.batchMode(len(publishers)); err != nil {
-		return nil, err
+// ownAlone is like ownWithOthers, for an indexer that reads its chains itself.
+func (k *Keeper) ownAlone(publishers []peer.ID) []error {
+	isNew := make([]bool, len(publishers))
+	for n, id := range publishers {
+		isNew[n] = k.cfg.Handover.IsNewChain(id)
 	}
-	errs := k.cfg.Copier.RequestBackfills(publishers)
-	for _, id := range publishers {
-		if errs[id] == nil {
-			k.cfg.Log.Info("fetching older ads on request", "publisher", id)
+	errs := k.cfg.Store.Open(publishers, time.Now())
+	for n, id := range publishers {
+		if errs[n] != nil {
+			continue
 		}
+		if isNew[n] {
+			k.cfg.Liveness.Assigned(id, 0)
+		}
+		k.cfg.Liveness.Sync(peer.AddrInfo{ID: id})
+		k.cfg.Log.Debug("publisher owned", "publisher", id)
 	}
-	return k.outcomes(publishers, errs), nil
+	return errs
 }
 
-// Fill makes the indexer store single ranges of chains; see roleops.Fill.
-func (k *Keeper) Fill(ctx context.Context, requests []roleops.Fill) ([]admin.Outcome, error) {
-	if err := k.batchMode(len(requests)); err != nil {
-		return nil, err
+// SetOrders implements admin.RoleKeeper.
+func (k *Keeper) SetOrders(_ context.Context, orders []roleops.Order) error {
+	if err := k.assignerMode(); err != nil {
+		return err
 	}
-	errs := k.cfg.Copier.RequestFills(ctx, requests)
-	publishers := make([]peer.ID, len(requests))
-	for n, r := range requests {
-		publishers[n] = r.Publisher
-		if errs[r.Publisher] == nil {
-			k.cfg.Log.Info("filling a range on request", "publisher", r.Publisher, "to", r.Top)
-		}
+	if k.cfg.Member == nil {
+		return admin.ErrNotSupported
 	}
-	return k.outcomes(publishers, errs), nil
+	k.cfg.Member.SetOrders(orders)
+	return nil
 }
 
 // Release implements admin.RoleKeeper.
@@ -174,17 +169,10 @@ func (k *Keeper) Release(ctx context.Context, publishers []peer.ID) ([]admin.Out
 		return nil, err
 	}
 	var errs map[peer.ID]error
-	release := func() (err error) {
-		errs, err = k.cfg.Handover.ReleaseAll(ctx, publishers)
-		return err
-	}
-	var err error
-	if k.cfg.PoolMap.Replicas() > 1 || k.notice.isAnnounced() {
-		err = k.releaseWithNotice(ctx, publishers, release)
-	} else {
-		err = release()
-	}
-	if err != nil {
+	release := func() { errs = k.cfg.Handover.ReleaseAll(ctx, publishers) }
+	if k.cfg.PoolMap.Replicas() <= 1 && !k.notice.isAnnounced() {
+		release()
+	} else if err := k.notice.during(ctx, k.notice.remainingFor(publishers), release); err != nil {
 		return nil, err
 	}
 	return k.outcomes(publishers, errs), nil
@@ -196,15 +184,14 @@ func (k *Keeper) Forget(ctx context.Context, requests []roleops.Forget) ([]admin
 	if err := k.batchMode(len(requests)); err != nil {
 		return nil, err
 	}
-	errs, err := k.cfg.Handover.ForgetAll(ctx, requests)
-	if err != nil {
-		return nil, err
-	}
-	publishers := make([]peer.ID, len(requests))
+	outcomes := make([]admin.Outcome, len(requests))
 	for n, r := range requests {
-		publishers[n] = r.Publisher
+		if err := ctx.Err(); err != nil {
+			return nil, err
+		}
+		outcomes[n] = admin.Outcome{Publisher: r.Publisher, Error: k.errorText(r.Publisher, k.cfg.Liveness.RemoveExpired(r))}
 	}
-	return k.outcomes(publishers, errs), nil
+	return outcomes, nil
 }
 
 // outcomes converts errors to outcomes, in the order of publishers. Internal errors are logged, and their details are
@@ -226,8 +213,7 @@ func (k *Keeper) errorText(id peer.ID, err error) string {
 	case errors.Is(err, store.ErrNotFound):
 		return "not owned or held here"
 	case errors.Is(err, admin.ErrNotAllowed), errors.Is(err, admin.ErrBadRequest), errors.Is(err, store.ErrInvalid),
-		errors.Is(err, store.ErrUnplaced), errors.Is(err, store.ErrChainBusy), errors.Is(err, admin.ErrBusy),
-		errors.Is(err, store.ErrNoSlot), errors.Is(err, liveness.ErrNotExpired):
+		errors.Is(err, admin.ErrBusy), errors.Is(err, liveness.ErrNotExpired):
 		return err.Error()
 	}
 	k.cfg.Log.Error("role not changed", "publisher", id, "err", err)

@@ -69,7 +69,7 @@ func (r *report[T]) update(
 }
 
 func (r *report[T]) readAll() (states []store.RoleState, ended []peer.ID, err error) {
-	_, states, err = r.store.RoleStates("")
+	states, err = r.store.RoleStates()
 	missing := maps.Clone(r.hashes)
 	for _, st := range states {
 		delete(missing, st.Publisher)
@@ -99,7 +99,7 @@ func (r *report[T]) read(publishers []peer.ID) (states []store.RoleState, ended 
 
 var assignmentSeed = maphash.MakeSeed()
 
-// hashOf returns a hash of a role and its ranges.
+// hashOf returns a hash of a role.
 func hashOf(a store.RoleState) uint64 {
 	var h maphash.Hash
 	h.SetSeed(assignmentSeed)
@@ -107,10 +107,6 @@ func hashOf(a store.RoleState) uint64 {
 	maphash.WriteComparable(&h, a.Continued)
 	maphash.WriteComparable(&h, a.Role)
 	maphash.WriteComparable(&h, a.Time.UnixNano())
-	for _, r := range slices.Concat(a.Ranges, a.Spans, a.Borrowed) {
-		maphash.WriteComparable(&h, r)
-	}
-	maphash.WriteComparable(&h, a.Filling) // the end of a fill that has stored nothing changes no range
 	return h.Sum64()
 }
 

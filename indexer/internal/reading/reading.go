@@ -31,7 +31,7 @@ type Reader struct {
 	Liveness *liveness.Tracker
 	Ingester *ingest.Ingester
 	Denylist *deny.List          // may be nil
-	Member   *replication.Member // nil unless the pool has segments
+	Member   *replication.Member // nil unless the indexer shares its logs with a pool
 
 	providers      providerCache
 	denylistDigest atomic.Value // of the list that the change log reflects
@@ -67,7 +67,6 @@ func (r *Reader) role(st store.RoleState, provider peer.ID, brief bool) admin.Pu
 	var logErr error
 	if r.Member != nil {
 		logErr = r.Member.Describe(&role)
-		st.Unordered = false
 	}
 	if len(st.Addrs) == 0 && role.Mark == "" && role.Pending == 0 && role.Gaps == 0 {
 		if status, _ := r.Ingester.Status(id); len(status.ScanHistory) > 0 && status.ScanHistory[0].Error != "" {
@@ -83,7 +82,6 @@ func (r *Reader) role(st store.RoleState, provider peer.ID, brief bool) admin.Pu
 		Walking:     st.Walks > 0,
 		Retrying:    r.Store.Inventory.Retrying(id),
 	}
-	role.Unsure = role.Unsure || st.Unordered && !o.Unreachable && !o.Denied
 	o.Responds = role.LastError != "" && !o.Unreachable && !contact.Contact.IsZero()
 	if err := r.addContent(&o, st, provider, brief); err != nil || logErr != nil {
 		o.Finds, o.Doubt = "", "an indexer cannot read its store"
@@ -132,7 +130,7 @@ func (r *Reader) addContent(o *admin.Obstacles, st store.RoleState, provider pee
 }
 
 func hasWholeChain(st store.RoleState) bool {
-	return st.Role == store.RoleOwner && st.Continued == "" && st.Ad.Defined() && st.Pending == 0 && st.LeftOut == 0 && !st.Behind
+	return st.Role == store.RoleOwner && st.Continued == "" && st.Ad.Defined() && st.Pending == 0 && st.LeftOut == 0
 }
 
 func (r *Reader) blocked(provider peer.ID) bool { return !r.Policy.Allowed(provider) }
@@ -169,10 +167,7 @@ func (r *Reader) examine(o *admin.Obstacles, providers []peer.ID) error {
 func (r *Reader) doubt(st store.RoleState, orphaned bool) string {
 	_, assigned := r.Store.Assignment(st.Publisher)
 	_, _, estimated := r.Store.Inventory.EstimatedHeight(st.Publisher)
-	gap := r.Store.Reprocessing.Gap(st.Publisher)
 	switch {
-	case gap.Ad.Defined():
-		return "an indexer cannot reprocess the chain, because the publisher does not serve advertisement " + gap.Ad.String()
 	case orphaned:
 		return "its providers were deleted by the operator, or have moved to another publisher"
 	case r.Store.Condition().LostShare > 0:

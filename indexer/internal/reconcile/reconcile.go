@@ -1,13 +1,11 @@
 // Package reconcile reconciles the content in an indexer's store with the publishers that are assigned to the indexer.
-// It adopts, deletes or reports content whose publisher is not assigned.
+// It adopts or reports content whose publisher is not assigned.
 package reconcile
 
 import (
 	"context"
-	"errors"
 	"log/slog"
 	"slices"
-	"sync/atomic"
 	"time"
 
 	"github.com/libp2p/go-libp2p/core/peer"
@@ -16,13 +14,11 @@ import (
 	"github.com/signpost-index/signpost/internal/base/memo"
 	"github.com/signpost-index/signpost/internal/base/wait"
 	"github.com/signpost-index/signpost/internal/content/changetrack"
-	"github.com/signpost-index/signpost/internal/replicas/branch"
 	"github.com/signpost-index/signpost/store"
 )
 
 const (
-	// retryDelay is the delay before the Reconciler retries after it has failed to adopt publishers or to delete
-	// released content.
+	// retryDelay is the delay before the Reconciler retries after it has failed to adopt publishers.
 	retryDelay = 10 * time.Second
 	// unassignedCacheFactor is how long a report of unassigned content is cached, as a multiple of the time needed to
 	// compute the report. This limits the reports to 5 % of one CPU.
@@ -38,22 +34,17 @@ type Config struct {
 	Log          *slog.Logger
 }
 
-// Reconciler ensures that the pool knows about all content that this indexer stores. It has three tasks:
+// Reconciler ensures that the pool knows about all content that this indexer stores. It has two tasks:
 //   - Adoption makes the indexer the owner of publishers whose content is already in the store.
-//   - A sweep deletes the records that released publishers leave behind.
 //   - A report lists any remaining content whose publisher is not assigned to the indexer.
-//
-// A standalone indexer needs only the sweep, for the publishers that it removes.
 type Reconciler struct {
 	store    store.Inventory
-	pooled   bool // the indexer is a member of a pool
 	adoption store.Adoption
 	adoptAll func(context.Context, store.Adoption) ([]peer.ID, error)
 	log      *slog.Logger
 
-	wake       chan struct{} // capacity 1
-	shouldScan atomic.Bool   // there may be publishers to adopt
-	report     memo.Last[string, *admin.Unassigned]
+	wake   chan struct{} // capacity 1
+	report memo.Last[string, *admin.Unassigned]
 
 	changes  *changetrack.Log
 	assigned func(peer.ID) bool
@@ -73,8 +64,7 @@ type cleanState struct {
 func Open(cfg Config) *Reconciler {
 	r := &Reconciler{
 		store:    cfg.Store.Inventory,
-		pooled:   cfg.AssignedOnly,
-		adoption: store.Adoption{Allowed: cfg.Allowed, Relayed: cfg.AdoptRelayed, NamePart: branch.NamePart},
+		adoption: store.Adoption{Allowed: cfg.Allowed, Relayed: cfg.AdoptRelayed},
 		adoptAll: cfg.Store.Adopt,
 		log:      cfg.Log,
 		wake:     make(chan struct{}, 1),
@@ -93,38 +83,25 @@ func Open(cfg Config) *Reconciler {
 
 // AdoptSoon schedules a scan for stored publishers that the indexer should own. It is called after a policy change,
 // which may have unblocked publishers.
-func (r *Reconciler) AdoptSoon() {
-	r.shouldScan.Store(true)
-	wait.Wake(r.wake)
-}
+func (r *Reconciler) AdoptSoon() { wait.Wake(r.wake) }
 
-// SweepSoon schedules the deletion of the records that remain after the indexer has removed a publisher or a provider.
-func (r *Reconciler) SweepSoon() { wait.Wake(r.wake) }
-
-// Run performs the scheduled adoptions and sweeps until ctx ends. It always sweeps once at the start, because a restart
-// may have interrupted a sweep.
+// Run performs the scheduled adoptions until ctx ends. Only a member of a pool may call it.
 func (r *Reconciler) Run(ctx context.Context) error {
 	var failures wait.Streak
+	var retry <-chan time.Time
 	for {
-		var err error
-		if r.shouldScan.Swap(false) && r.pooled {
-			if err = r.adopt(ctx); err != nil {
-				r.shouldScan.Store(true)
-			}
-		}
-		err = errors.Join(err, r.store.SweepReleased(ctx, r.pooled))
-		var retry <-chan time.Time
-		level := failures.Level(err, slog.LevelError)
-		if err != nil && ctx.Err() == nil {
-			r.log.Log(ctx, level, "cannot reconcile the stored content with this indexer's publisher "+
-				"assignments; retrying", "in", retryDelay, "err", err)
-			retry = time.After(retryDelay)
-		}
 		select {
 		case <-ctx.Done():
 			return nil
 		case <-retry:
 		case <-r.wake:
+		}
+		retry = nil
+		err := r.adopt(ctx)
+		if level := failures.Level(err, slog.LevelError); err != nil && ctx.Err() == nil {
+			r.log.Log(ctx, level, "cannot reconcile the stored content with this indexer's publisher "+
+				"assignments; retrying", "in", retryDelay, "err", err)
+			retry = time.After(retryDelay)
 		}
 	}
 }

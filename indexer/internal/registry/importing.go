@@ -12,7 +12,6 @@ import (
 
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/api/find"
-	"github.com/signpost-index/signpost/indexer/internal/handover"
 	"github.com/signpost-index/signpost/ingest"
 	"github.com/signpost-index/signpost/ingest/ipnisync/ipnihttp"
 	"github.com/signpost-index/signpost/internal/base/text"
@@ -23,6 +22,8 @@ const (
 	importTimeout = 60 * time.Second
 	// maxImported is the maximum number of providers that one request imports.
 	maxImported = 10_000
+	// maxImportedAddrs is the maximum number of addresses that are imported for a publisher.
+	maxImportedAddrs = 4
 	// MaxImportedBytes limits the provider list, which is read into memory. It allows about 3 KB for each of
 	// maxImported providers.
 	MaxImportedBytes = 32 << 20
@@ -97,7 +98,7 @@ func (r *Registry) importProvider(info find.ProviderInfo) (taken bool, err error
 	}
 	entry := store.Provider{ID: id, Addrs: text.All(info.AddrInfo.Addrs), Publisher: publisher.ID}
 	if len(r.cfg.Store.PublisherAddrs(publisher.ID)) == 0 { // never replace verified addresses
-		entry.PublisherAddrs = text.All(publisher.Addrs[:min(len(publisher.Addrs), handover.MaxImportedAddrs)])
+		entry.PublisherAddrs = text.All(publisher.Addrs[:min(len(publisher.Addrs), maxImportedAddrs)])
 	}
 	err = r.cfg.Store.RegisterProvider(entry)
 	if errors.Is(err, store.ErrInvalid) {

@@ -44,10 +44,6 @@ func New(cfg Config) *Registry {
 	return &Registry{cfg: cfg}
 }
 
-// markStride is the increment for the position of an unknown ad. MarkAdProcessed adds it to the highest position that
-// the store knows for the publisher. Ingest leaves the same distance between the positions from two walks of a chain.
-const markStride = store.Position(1) << 32
-
 // Limits of the polling overrides for a publisher.
 const (
 	minPolling = admin.Duration(time.Second)
@@ -155,22 +151,14 @@ func (r *Registry) MarkAdProcessed(_ context.Context, provider peer.ID, ad cid.C
 	if !ok || publisher == "" {
 		return fmt.Errorf("provider %w", admin.ErrNotFound)
 	}
-	progress := st.ProgressSummary(publisher)
 	state, known, err := st.AdState(ad)
 	if err != nil {
 		return err
 	}
-	mark := store.AdRef{Ad: ad, Pos: state.Pos}
-	if !known || state.Publisher != publisher {
-		if mark.Pos, err = st.Top(publisher); err != nil {
-			return err
-		}
-		mark.Pos += markStride
-	}
-	if mark.Pos <= progress.Mark.Pos {
+	if known && state.Publisher == publisher && state.Pos <= st.ProgressSummary(publisher).Mark.Pos {
 		return nil
 	}
-	if err := st.SetMark(publisher, mark); err != nil {
+	if err := st.SetMark(publisher, ad); err != nil {
 		return err
 	}
 	if err := st.Sync(); err != nil {

@@ -27,7 +27,7 @@ type Config struct {
 	Store    *store.Store
 	Restored *restore.Tracker
 	Replicas func() int          // the number of replicas that the pool keeps, or 0 if unknown
-	Member   *replication.Member // nil unless the pool has segments
+	Member   *replication.Member // nil unless the indexer shares its logs with a pool
 	// OthersMayHave reports whether another member of the pool may have content of the publisher.
 	OthersMayHave func(publisher peer.ID) bool
 }
@@ -122,10 +122,6 @@ func (r *Reporter) Recent(ad store.AdState) *adstatus.Recent {
 	if r.mayBeWrittenOff() {
 		recent.Replicas++ // the pool then needs its usual number besides this one
 	}
-	// After a fork, an indexer with a greater height may still be on the abandoned branch.
-	if st, _, err := r.cfg.Store.RoleState(ad.Publisher); err == nil && !st.OffChain {
-		recent.Height = r.cfg.Store.PlaceOf(ad.Publisher, ad.Pos).Height
-	}
 	return recent
 }
 
@@ -176,10 +172,7 @@ func ageOf(stored, at time.Time) time.Duration {
 // JustTakenOver reports whether this indexer very recently took over a publisher in the middle of its chain. The older
 // content may then exist on only one other indexer, and may not appear in that indexer's coverage reports yet.
 func JustTakenOver(a store.Assignment) bool {
-	if a.Role != store.RoleOwner || len(a.Ranges) == 0 {
-		return false
-	}
-	return a.Ranges[len(a.Ranges)-1].From.Defined() && ageOf(a.Time, time.Now()) < holdings.ReportedAfter
+	return a.Role == store.RoleOwner && a.Continued != "" && ageOf(a.Time, time.Now()) < holdings.ReportedAfter
 }
 
 // WithReplica adds the progress of this indexer's replica to a provider record, if other indexers may keep the publisher too.
@@ -191,7 +184,7 @@ func (r *Reporter) WithReplica(info find.ProviderInfo) find.ProviderInfo {
 	// frontends do not conclude from it that any ad is indexed.
 	st, known, err := r.cfg.Store.RoleState(info.Publisher.ID)
 	if st.Role == store.RoleHolder || st.Role == store.RoleOwner && r.cfg.Store.Frozen() {
-		info.ReadHeight = st.Height + max(st.AppliedAbove, st.Ahead) + r.cfg.Store.Skimmed.Progress(st.Publisher).Ads
+		info.ReadHeight = st.Height + max(st.AppliedAbove, st.Ahead) + r.cfg.Store.Skimmed.Count(st.Publisher)
 		info.ReadAgeSeconds = ageOf(r.cfg.Store.DurableProgressSummary(st.Publisher).MarkTime, time.Now()).Seconds()
 	}
 	if err == nil && (!known || st.Role != store.RoleOwner) {
@@ -199,8 +192,7 @@ func (r *Reporter) WithReplica(info find.ProviderInfo) find.ProviderInfo {
 	}
 	info.Replica = &find.ReplicaProgress{
 		Indexer: r.cfg.Self, Zone: r.cfg.Zone, Replicas: r.cfg.Replicas(),
-		Partial:  r.cfg.Replicas() > 1 && JustTakenOver(st.Assignment) || r.mayBeWrittenOff() || r.AwaitsItems(st.Publisher),
-		OffChain: st.OffChain,
+		Partial: r.cfg.Replicas() > 1 && JustTakenOver(st.Assignment) || r.mayBeWrittenOff() || r.AwaitsItems(st.Publisher),
 	}
 	if !st.Ad.Defined() || store.IsPlaceholder(st.Ad) {
 		return info

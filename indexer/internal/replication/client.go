@@ -20,7 +20,7 @@ import (
 func (m *Member) newRequest(ctx context.Context, method, url string, body io.Reader) (*http.Request, error) {
 	req, err := http.NewRequestWithContext(ctx, method, url, body)
 	if err == nil {
-		req.Header.Set("Authorization", "Bearer "+m.cfg.Token)
+		req.Header.Set("Authorization", "Bearer "+m.token)
 	}
 	return req, err
 }

@@ -1,5 +1,5 @@
-// Package replication is an indexer's part in a pool that has segments. It exchanges log entries with the other members, decides whether
-// the indexer reads a chain, and carries out the assigner's orders. doc/engineers/segments.md describes the design.
+// Package replication is an indexer's part in a pool. It exchanges log entries with the other members, decides whether the indexer reads a
+// chain, and carries out the assigner's orders. doc/engineers/segments.md describes the design.
 //
 //	link.go     the connection on which this member follows another; feed.go is its other end
 //	want.go     what this member asks for on a link; receive.go handles the answers

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"maps"
 	"slices"
 	"time"
 
@@ -16,6 +17,7 @@ import (
 	"github.com/signpost-index/signpost/internal/content/segment"
 	"github.com/signpost-index/signpost/internal/replicas/holdings"
 	"github.com/signpost-index/signpost/internal/replicas/placement"
+	"github.com/signpost-index/signpost/internal/replicas/verdicts"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -41,14 +43,40 @@ func (d *dropper) run(ctx context.Context) {
 	d.withdrawn, d.empty = make(map[peer.ID]withdrawal), make(map[peer.ID]time.Time)
 	for wait.Or(ctx, time.Second, d.m.dropSoon) {
 		orders := d.m.currentOrders()
-		for publisher, order := range orders {
-			if _, isWaiting := d.withdrawn[publisher]; !isWaiting && (order.Disown || len(order.Drop) > 0) {
+		for _, order := range slices.AppendSeq(d.m.takeOutgrown(), maps.Values(orders)) {
+			if _, isWaiting := d.withdrawn[order.Publisher]; !isWaiting && (order.Disown || len(order.Drop) > 0) {
 				d.withdraw(order)
 			}
 		}
 		d.finish(ctx)
 		d.releaseEmpty(ctx, orders)
 	}
+}
+
+// giveUpLog makes the indexer a holder of a publisher as soon as one other member has its log, even if that leaves too few owners. A full
+// store cannot follow a growing log, but a holder still applies its removals.
+func (m *Member) giveUpLog(publisher peer.ID) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.outgrown[publisher] = true
+	wait.Wake(m.dropSoon)
+}
+
+// takeOutgrown returns the orders that result from the calls of giveUpLog since its last call.
+func (m *Member) takeOutgrown() (orders []roleops.Order) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for publisher := range m.outgrown {
+		order := roleops.Order{Publisher: publisher, Disown: true, Quorum: placement.Quorum{Members: 1, Zones: 1}}
+		for id, l := range m.links {
+			if l.logs[publisher] != nil {
+				order.Others = append(order.Others, id)
+			}
+		}
+		orders = append(orders, order)
+	}
+	clear(m.outgrown)
+	return orders
 }
 
 func (d *dropper) withdraw(order roleops.Order) {
@@ -123,6 +151,9 @@ func (m *Member) drop(ctx context.Context, pool *placement.Pool, order roleops.O
 		}
 	}()
 	if len(approval.Drop) > 0 {
+		if observer := verdicts.ObserverOf(ctx); observer != nil {
+			observer.Deleting(publisher)
+		}
 		err = m.logs.Drop(publisher, approval.Drop)
 		m.cfg.Log.Log(ctx, slog.LevelDebug, "dropped surplus segments", "publisher", publisher, "segments", len(approval.Drop), "err", err)
 	}

@@ -23,6 +23,7 @@ import (
 	"github.com/signpost-index/signpost/internal/content/changetrack"
 	"github.com/signpost-index/signpost/internal/content/segment"
 	"github.com/signpost-index/signpost/internal/replicas/placement"
+	"github.com/signpost-index/signpost/internal/replicas/verdicts"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -53,15 +54,17 @@ type Config struct {
 	Release func(ctx context.Context, publishers []peer.ID) (map[peer.ID]error, error)
 	// CopyItems limits the items in one scan, and thereby the memory of a copy.
 	CopyItems int
-	// HTTP must have no overall timeout. Token authenticates the members to each other.
-	HTTP  *http.Client
-	Token string
-	Log   *slog.Logger
+	// HTTP must have no overall timeout.
+	HTTP *http.Client
+	// Secret is the index secret, with which the members authenticate to each other.
+	Secret []byte
+	Log    *slog.Logger
 }
 
 // Member is an indexer's part in a pool. It is safe for concurrent use. It implements ingest.Peers.
 type Member struct {
 	cfg      Config
+	token    string // see tokenOf
 	logs     *store.Logs
 	ingester *ingest.Ingester
 	copier   copier
@@ -82,6 +85,7 @@ type Member struct {
 	undecided   map[peer.ID]bool // the publishers whose standing must be computed again
 	unadopted   map[peer.ID]bool // includes those whose chain.awaitsAdoption is true
 	suspended   map[peer.ID]bool // see suspendElections
+	outgrown    map[peer.ID]bool // see giveUpLog
 	links       map[peer.ID]*link
 	feeds       map[*feed]bool
 	orders      map[peer.ID]roleops.Order
@@ -114,10 +118,11 @@ type chain struct {
 func New(cfg Config) *Member {
 	signal := func() chan struct{} { return make(chan struct{}, 1) }
 	m := &Member{
-		cfg: cfg, logs: cfg.Store.Reader.Logs, scans: make(chan struct{}, maxScans),
+		cfg: cfg, token: tokenOf(cfg.Secret), logs: cfg.Store.Reader.Logs, scans: make(chan struct{}, maxScans),
 		electSoon: signal(), linkSoon: signal(), copySoon: signal(), dropSoon: signal(), consultSoon: signal(),
 		chains: make(map[peer.ID]*chain), undecided: make(map[peer.ID]bool), unadopted: make(map[peer.ID]bool),
-		suspended: make(map[peer.ID]bool), links: make(map[peer.ID]*link), feeds: make(map[*feed]bool),
+		suspended: make(map[peer.ID]bool), outgrown: make(map[peer.ID]bool),
+		links: make(map[peer.ID]*link), feeds: make(map[*feed]bool),
 	}
 	m.copier.m = m
 	return m
@@ -129,6 +134,9 @@ func (m *Member) SetIngester(ingester *ingest.Ingester) { m.ingester = ingester 
 // Run works until ctx ends.
 func (m *Member) Run(ctx context.Context) error {
 	defer m.cfg.HTTP.CloseIdleConnections()
+	if observer := verdicts.ObserverOf(ctx); observer != nil {
+		observer.IndexerStarted(m.cfg.Store.Reader.ItemsOf)
+	}
 	var wg sync.WaitGroup
 	m.updateLinks(ctx, &wg) // the first election must know which members to wait for
 	for _, publisher := range m.allPublishers() {
@@ -367,7 +375,7 @@ func (m *Member) currentOrders() map[peer.ID]roleops.Order {
 	return m.orders
 }
 
-// Describe replaces the ranges and the progress in a role with what the publisher's log says.
+// Describe adds the publisher's log to a role, and replaces the progress with what that log says.
 func (m *Member) Describe(role *admin.PublisherRole) error {
 	publisher, reader := role.Publisher, m.cfg.Store.Reader
 	reading, work := reader.Reading(publisher), reader.Work(publisher)

@@ -12,6 +12,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/internal/base/wait"
+	"github.com/signpost-index/signpost/internal/content/facts"
 	"github.com/signpost-index/signpost/internal/content/segment"
 	"github.com/signpost-index/signpost/internal/replicas/placement"
 	"github.com/signpost-index/signpost/store"
@@ -108,7 +109,11 @@ func (l *link) apply(ctx context.Context, u *update) {
 		u.Content.Progress = nil
 	}
 	var err error
-	if advances || u.Content.Progress != nil && !u.Content.Progress.Equal(cursor.Progress) {
+	switch {
+	case l.outgrowsStore(publisher, &u.Content):
+		m.giveUpLog(publisher)
+		err = store.ErrQuotaFull
+	case advances || u.Content.Progress != nil && !u.Content.Progress.Equal(cursor.Progress):
 		err = m.applyUpdate(ctx, publisher, cursor, &u.Content)
 	}
 
@@ -129,6 +134,14 @@ func (l *link) apply(ctx context.Context, u *update) {
 		c.updated = time.Now()
 	}
 	l.renew(publisher)
+}
+
+// outgrowsStore reports whether an update would add advertisements to a log for which only the other member has room. Two full owners
+// still exchange all of their entries, because neither could take over from the other.
+func (l *link) outgrowsStore(publisher peer.ID, u *store.StreamUpdate) bool {
+	isAdvertisement := func(e facts.Entry) bool { return e.Op == facts.Read }
+	return l.m.ingester.IsLogFull(publisher) && !l.m.logs.Head(publisher).IsHolder &&
+		slices.ContainsFunc(u.Entries, isAdvertisement) && l.hadRoom(publisher)
 }
 
 func (m *Member) applyUpdate(ctx context.Context, publisher peer.ID, cursor store.StreamCursor, u *store.StreamUpdate) error {

@@ -2,8 +2,11 @@ package replication
 
 import (
 	"context"
+	"crypto/hmac"
+	"crypto/sha256"
 	"crypto/subtle"
 	"encoding/gob"
+	"encoding/hex"
 	"errors"
 	"net/http"
 	"time"
@@ -35,7 +38,7 @@ func (m *Member) Handler(ctx context.Context) http.Handler {
 	m.handleNaming(mux)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Cache-Control", "no-store")
-		if subtle.ConstantTimeCompare([]byte(r.Header.Get("Authorization")), []byte("Bearer "+m.cfg.Token)) != 1 {
+		if subtle.ConstantTimeCompare([]byte(r.Header.Get("Authorization")), []byte("Bearer "+m.token)) != 1 {
 			api.Error(w, http.StatusUnauthorized, "replication requires this pool's index secret: start with --index-secret FILE")
 			return
 		}
@@ -110,4 +113,12 @@ func (m *Member) serveStream(w http.ResponseWriter, r *http.Request) {
 		err = m.serveFeed(r.Context(), follower, conn, buffered.Reader)
 	}
 	m.cfg.Log.Debug("another member has stopped following this one", "member", follower, "err", err)
+}
+
+// tokenOf returns the token with which an indexer proves that it knows the pool's index secret. The proof is required because copied
+// hashes are valid only in a store with the same secret.
+func tokenOf(secret []byte) string {
+	mac := hmac.New(sha256.New, secret)
+	mac.Write([]byte("signpost copy"))
+	return hex.EncodeToString(mac.Sum(nil))
 }

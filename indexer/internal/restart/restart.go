@@ -28,8 +28,8 @@ import (
 const (
 	// assignedWithin is how long a starting indexer waits to be given the publishers that have only one replica.
 	assignedWithin = 15 * time.Second
-	// A starting indexer stops waiting if it makes no progress for stalledAfter, and in any case after catchUpWithin. The first allows
-	// for a merge, and the second is less than the time that signpost pool upgrade allows.
+	// A starting indexer stops waiting if it makes no progress for stalledAfter, and in any case after catchUpWithin. The second is
+	// less than the time that signpost pool upgrade allows.
 	stalledAfter  = 45 * time.Second
 	catchUpWithin = 4 * time.Minute
 	// seenWithin is how long frontends normally need to see that an indexer has caught up.

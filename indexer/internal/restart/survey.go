@@ -49,7 +49,7 @@ type member struct {
 func newMember(s state, c admin.Coverage, keep func(peer.ID) bool) member {
 	m := member{state: s, header: c, replicas: make(map[peer.ID]holdings.Replica), entries: len(c.Publishers)}
 	m.header.Publishers = nil
-	for _, r := range holdings.ReplicasOf(c, nil) {
+	for _, r := range holdings.ReplicasOf(c) {
 		if keep(r.Publisher) {
 			r.CoveredPublisher = new(*r.CoveredPublisher) // so that the rest of the report can be freed
 			m.replicas[r.Publisher] = r
@@ -62,16 +62,18 @@ func (m member) isReady() bool   { return m.state == ready }
 func (m member) isAbsent() bool  { return m.state == absent }
 func (m member) canIngest() bool { return !m.isAbsent() && !m.header.Frozen && !m.header.Unwritable }
 
-// progress returns a number that changes whenever the member gets closer to one of the targets by reading or applying an advertisement.
-// Advertisements that are newer than a target do not count, because a busy publisher would then hide that the member has stalled.
+// progress returns a number that changes whenever the member gets closer to one of the targets by getting an entry or an item.
+// Those that are newer than a target do not count, because a busy publisher would then hide that the member has stalled.
 func (m member) progress(targets []holdings.Replica) (sum uint64) {
 	for _, target := range targets {
 		r, ok := m.replicas[target.Publisher]
-		if !ok {
+		if !ok || r.Log == nil {
 			continue
 		}
-		sum += min(holdings.Walked(r.CoveredPublisher), holdings.Walked(target.CoveredPublisher))
-		sum += min(holdings.Progress(r.CoveredPublisher), holdings.Progress(target.CoveredPublisher))
+		for id, wanted := range target.Log.Segments {
+			has := r.Log.Segments[id]
+			sum += uint64(min(has.Applied, wanted.Applied)) + uint64(min(has.Have, wanted.Have))
+		}
 	}
 	return sum
 }
@@ -133,20 +135,20 @@ func (p Pool) pollHealth(ctx context.Context, url string) state {
 	return absent
 }
 
-// contentOfReadyMembers returns the replicas of the other members that are ready, if the pool is replicated.
+// contentOfReadyMembers returns the replicas of the other members that are ready and share their logs, if the pool is replicated.
 func (s survey) contentOfReadyMembers() (content []holdings.Replica) {
 	for _, m := range s.others {
 		if m.isReady() && m.header.Replicas > 1 {
 			content = slices.AppendSeq(content, maps.Values(m.replicas))
 		}
 	}
-	return content
+	return slices.DeleteFunc(content, func(r holdings.Replica) bool { return r.Log == nil })
 }
 
 // alternatives returns the other replicas of r's publisher, including that of this indexer.
 func (s survey) alternatives(r holdings.Replica) (replicas []holdings.Replica) {
 	add := func(m *member) {
-		if other, ok := m.replicas[r.Publisher]; ok && m.header.ID != r.End.Indexer {
+		if other, ok := m.replicas[r.Publisher]; ok && m.header.ID != r.Indexer {
 			replicas = append(replicas, other)
 		}
 	}
@@ -174,22 +176,22 @@ func (s survey) hasOtherOwner(r holdings.Replica) bool {
 	return slices.ContainsFunc(s.alternatives(r), func(other holdings.Replica) bool { return other.Role == admin.RoleOwner })
 }
 
-// isIngestedElsewhere reports whether a member other than this indexer and r's ingests r's publisher.
+// isIngestedElsewhere reports whether a member other than this indexer and r's ingests r's publisher, and may therefore replace r.
 func (s survey) isIngestedElsewhere(r holdings.Replica) bool {
-	return slices.ContainsFunc(s.others, func(m member) bool {
+	return r.Log != nil && slices.ContainsFunc(s.others, func(m member) bool {
 		other, ok := m.replicas[r.Publisher]
-		return ok && other.Role == admin.RoleOwner && m.canIngest() && m.header.ID != r.End.Indexer
+		return ok && other.Log != nil && other.Role == admin.RoleOwner && m.canIngest() && m.header.ID != r.Indexer
 	})
 }
 
 // mustReach reports whether this indexer still has to catch up with an earlier state of another member's replica, given how long it has
 // waited. An indexer that has started empty may replace one whose publishers have gone to other members, so it also waits for those.
 func (s survey) mustReach(target holdings.Replica, waited time.Duration, startedEmpty bool) bool {
-	i := slices.IndexFunc(s.others, func(m member) bool { return m.isReady() && m.header.ID == target.End.Indexer })
+	i := slices.IndexFunc(s.others, func(m member) bool { return m.isReady() && m.header.ID == target.Indexer })
 	if i < 0 || s.isReplaced(target) {
 		return false
 	}
-	// After a fork or a handoff, only the current state may be reachable.
+	// After a drop, only the current state may be reachable.
 	if current, kept := s.others[i].replicas[target.Publisher]; !kept || s.isReplaced(current) {
 		return false
 	}

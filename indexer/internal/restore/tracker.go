@@ -19,6 +19,7 @@ import (
 	"github.com/signpost-index/signpost/api/find"
 	"github.com/signpost-index/signpost/indexer/internal/liveness"
 	"github.com/signpost-index/signpost/indexer/internal/policy"
+	"github.com/signpost-index/signpost/indexer/internal/replication"
 	"github.com/signpost-index/signpost/ingest"
 	"github.com/signpost-index/signpost/internal/base/text"
 	"github.com/signpost-index/signpost/internal/base/userinput"
@@ -38,10 +39,9 @@ type Config struct {
 	Policy   *policy.Keeper
 	Liveness *liveness.Tracker
 	Ingester *ingest.Ingester
-	OwnOnly  func() bool // see diskwatch.Watch.IsOwnOnly
-	// HasSegments is true if CatchUpWithOwners is called instead of CatchUp.
-	HasSegments bool
-	Log         *slog.Logger
+	OwnOnly  func() bool         // see diskwatch.Watch.IsOwnOnly
+	Member   *replication.Member // nil unless the indexer shares its logs with a pool
+	Log      *slog.Logger
 }
 
 // Tracker tracks the catch-up of an indexer whose data directory was restored from a snapshot. The indexer may
@@ -61,9 +61,9 @@ type Tracker struct {
 	since time.Time // when the directory was restored
 	// replicated is the set of publishers for which another pool member has an up-to-date replica.
 	replicated sync.Map
-	// complete has the checkpoints of the logs of which the pool had all items at the last call of CatchUpWithOwners, or is nil.
+	// complete has the checkpoints of the logs of which the pool had all items at the last call of CatchUp, or is nil.
 	complete atomic.Pointer[map[peer.ID]store.AdRef]
-	// continued is the set of publishers that the indexer has handed off, and for which it no longer waits; see handoff.go.
+	// continued is the set of publishers of which the indexer has become a holder, and for which it no longer waits; see catchup.go.
 	continued sync.Map
 	// dismissed is the set of publishers that were passed to Dismiss.
 	dismissed sync.Map

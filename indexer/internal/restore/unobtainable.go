@@ -19,9 +19,9 @@ const unobtainableAfter = 20 * time.Second
 const backlogPage = 256
 
 // noteFailures records since when nothing but failing work has been left for each publisher.
-func (r *Tracker) noteFailures(unavailable func(peer.ID) bool) {
+func (r *Tracker) noteFailures() {
 	for _, id := range r.all {
-		if unavailable(id) && r.onlyFailuresLeft(id) {
+		if r.isUnavailable(id) && r.onlyFailuresLeft(id) {
 			r.failingSince.LoadOrStore(id, time.Now())
 		} else {
 			r.failingSince.Delete(id)
@@ -46,7 +46,7 @@ func (r *Tracker) onlyFailuresLeft(id peer.ID) bool {
 	if !head.Defined() {
 		return len(status.ScanHistory) > 0 || !status.NextTry.IsZero()
 	}
-	first, known, err := st.AdState(r.firstHead(id, head))
+	_, known, err := st.AdState(r.firstHead(id, head))
 	if err != nil {
 		return false
 	}
@@ -55,21 +55,17 @@ func (r *Tracker) onlyFailuresLeft(id peer.ID) bool {
 		role, _, err := st.RoleState(id)
 		r.walked[id] = err == nil && role.Walks == role.Gaps && (known || role.Gaps > 0)
 	}
-	isNewer := func(ad store.PendingAd) bool { return known && ad.Pos > first.Pos }
-	return r.walked[id] && allAttempted(id, st.Backlog, isNewer) && allAttempted(id, st.AgainBacklog, isNewer)
+	return r.walked[id] && r.hasAttemptedBacklog(id)
 }
 
-// allAttempted reports whether each ad of a backlog has failed, up to the first one for which stop returns true.
-func allAttempted(id peer.ID, backlog func(peer.ID, store.Position, int) ([]store.PendingAd, error), stop func(store.PendingAd) bool) bool {
+// hasAttemptedBacklog reports whether each pending ad of a publisher has failed.
+func (r *Tracker) hasAttemptedBacklog(id peer.ID) bool {
 	for after := store.Position(0); ; {
-		ads, err := backlog(id, after, backlogPage)
+		ads, err := r.cfg.Store.Backlog(id, after, backlogPage)
 		if err != nil || len(ads) == 0 {
 			return err == nil
 		}
 		for _, ad := range ads {
-			if stop(ad) {
-				return true
-			}
 			if ad.Trouble.Attempts == 0 {
 				return false
 			}

@@ -21,7 +21,6 @@ var (
 	PoolConfirm        = define(assigner, "pool confirm REQUEST")
 	PoolDeny           = define(assigner, "pool deny PUBLISHER")
 	PoolDenyAll        = define(assigner, "pool deny all")
-	PoolDiscard        = define(assigner, "pool discard PUBLISHER INDEXER")
 	PoolDrain          = define(assigner, "pool drain INDEXER")
 	PoolExplain        = define(assigner, "pool explain PUBLISHER")
 	PoolList           = define(assigner, "pool list")

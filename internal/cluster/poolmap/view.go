@@ -3,11 +3,9 @@ package poolmap
 import (
 	"slices"
 
-	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/api/admin"
-	"github.com/signpost-index/signpost/internal/base/userinput"
 )
 
 // View describes the members of the pool according to one version of the pool map. It is immutable.
@@ -17,7 +15,6 @@ type View struct {
 	find       map[peer.ID]string    // base URL of each other member's find API
 	urls       []string              // the same URLs, and those of storetheindex members
 	publishers map[peer.ID][]peer.ID // the other members to which each publisher is assigned
-	boundaries map[peer.ID][]cid.Cid // see Boundaries
 	addrs      map[peer.ID]string    // see PublisherAddrs
 	summary    bool                  // the map does not list publishers, so any member may have any of them
 	unread     int                   // see Unread
@@ -35,13 +32,11 @@ func newView(self peer.ID, poolMap admin.PoolMap) *View {
 		replicas:   poolMap.Replicas,
 		find:       make(map[peer.ID]string),
 		publishers: make(map[peer.ID][]peer.ID),
-		boundaries: make(map[peer.ID][]cid.Cid),
 		addrs:      make(map[peer.ID]string),
 		summary:    poolMap.Summary != nil,
 		unread:     poolMap.Unread,
 		alone:      len(mapped) == 1,
 	}
-	scattered := scatteredChains(poolMap)
 	for _, member := range mapped {
 		if member.ID == self {
 			continue
@@ -57,9 +52,6 @@ func newView(self peer.ID, poolMap admin.PoolMap) *View {
 		v.find[member.ID] = member.Find
 		for _, p := range member.Publishers {
 			v.publishers[p.Publisher] = append(v.publishers[p.Publisher], member.ID)
-			if scattered[p.Publisher] {
-				v.addBoundaries(p)
-			}
 			if p.Addr != "" {
 				v.addrs[p.Publisher] = p.Addr
 			}
@@ -67,42 +59,6 @@ func newView(self peer.ID, poolMap admin.PoolMap) *View {
 	}
 	return v
 }
-
-// maxBoundaries limits the boundaries of one publisher, each of which costs a read when its role is reported.
-const maxBoundaries = 128
-
-// scatteredChains returns the publishers of which some member has a span, or ranges with a gap between them. The replicas of other chains
-// can be counted without knowing the order of their boundaries.
-func scatteredChains(poolMap admin.PoolMap) map[peer.ID]bool {
-	scattered := make(map[peer.ID]bool)
-	for _, member := range poolMap.Members {
-		for _, p := range member.Publishers {
-			hasGap := false
-			for i := 1; i < len(p.Ranges); i++ {
-				hasGap = hasGap || p.Ranges[i-1].To != p.Ranges[i].From
-			}
-			if hasGap || len(p.Spans) > 0 {
-				scattered[p.Publisher] = true
-			}
-		}
-	}
-	return scattered
-}
-
-func (v *View) addBoundaries(p admin.MappedPublisher) {
-	for _, r := range slices.Concat(p.Spans, p.Ranges) {
-		for _, text := range []string{r.From, r.To} {
-			known := v.boundaries[p.Publisher]
-			if ad, err := userinput.CID(text); err == nil && len(known) < maxBoundaries && !slices.Contains(known, ad) {
-				v.boundaries[p.Publisher] = append(known, ad)
-			}
-		}
-	}
-}
-
-// Boundaries returns, by publisher, the advertisements at which the ranges and spans of the other members start or end. It omits the
-// chains that need no such evidence; see scatteredChains. The caller must not modify the result.
-func (v *View) Boundaries() map[peer.ID][]cid.Cid { return v.boundaries }
 
 // PublisherAddrs returns the addresses at which the other members have last reached their publishers. The caller must not modify the
 // result.

@@ -13,7 +13,7 @@ import (
 )
 
 const (
-	// ExpiredPrefix starts the key of a publisher that a pool with segments has forgotten. The value is a segment.Time in decimal: the
+	// ExpiredPrefix starts the key of a publisher that a pool has forgotten. The value is a segment.Time in decimal: the
 	// segments that were born until then are void. A member that has missed the vote, or has got an older disk, learns of it in this way.
 	ExpiredPrefix = "expired "
 	// maxExpired limits those entries. The oldest are dropped.

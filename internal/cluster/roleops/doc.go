@@ -1,2 +1,2 @@
-// Package roleops defines the requests with which an assigner changes or measures single ranges and roles of an indexer.
+// Package roleops defines the requests with which an assigner orders copies and drops, and ends the roles of an indexer.
 package roleops

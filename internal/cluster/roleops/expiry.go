@@ -9,11 +9,11 @@ import (
 // This file defines the messages with which a pool forgets a publisher that has been unresponsive for too long.
 //
 // Each member measures the publisher's silence, and reports a vote with its role. Until all members that keep the publisher respond
-// and agree, they only hide its content. The assigner then sends each of them a [Forget]. The member deletes the content, the ranges and
+// and agree, they only hide its content. The assigner then sends each of them a [Forget]. The member deletes the content, the log and
 // the role in one transaction, so a publisher that returns is new to the pool.
 //
 // The requests need not all succeed. If the publisher returns in between, the remaining members refuse, and the planner restores the
-// missing ranges as it would after the loss of an indexer.
+// missing replicas as it would after the loss of an indexer.
 
 // These are the votes in admin.PublisherRole.Expiry. A member that objects reports none.
 const (

@@ -98,7 +98,7 @@ func (o Outcome) String() string {
 // head. If a log has several positions for an advertisement, the lowest counts. The zero value is below all positions.
 type Position struct {
 	Seen  segment.Time
-	Below uint32
+	Below uint64
 }
 
 // Compare returns a negative number if p is older than q, and a positive number if it is newer.
@@ -114,14 +114,5 @@ func (p Position) Previous() Position { return Position{p.Seen, p.Below + 1} }
 
 // IsZero reports whether p is the zero value.
 func (p Position) IsZero() bool { return p == Position{} }
-
-// InheritedPosition converts the position that a store of an older format gave an advertisement. It preserves their order, and its result
-// is below the position of any walk.
-func InheritedPosition(old uint64) Position {
-	return Position{Seen: segment.Time(old>>32) + 1, Below: ^uint32(old)}
-}
-
-// IsInherited reports whether p is a result of InheritedPosition.
-func (p Position) IsInherited() bool { return 0 < p.Seen && p.Seen <= 1<<32 }
 
 func (p Position) String() string { return fmt.Sprintf("%d-%d", p.Seen, p.Below) }

@@ -1,7 +1,7 @@
 // Package facts defines the entries of a publisher's log. One indexer, the reader, fetches the chain and writes what it learns as
 // entries. The state of a log depends only on the set of its entries, and not on the order in which they arrive.
 //
-// doc/engineers/segments.md describes the design, and package internal/testutil/segmentmodel is its executable specification.
+// doc/engineers/replication.md describes the design, and package internal/testutil/segmentmodel is its executable specification.
 package facts
 
 import (

@@ -19,12 +19,6 @@ const (
 	Skipped = "skipped on request: "
 )
 
-// Entries is part of the stored reason of a failure that concerns an advertisement's entries, and not the advertisement itself.
-const Entries = "entries: "
-
-// ConcernsEntries reports whether the stored reason of a failure contains Entries. The advertisement is then known not to be a removal.
-func ConcernsEntries(reason string) bool { return strings.Contains(reason, Entries) }
-
 // WasGivenUp reports whether a stored reason starts with GivenUp or Skipped. The advertisement may be valid.
 func WasGivenUp(reason string) bool {
 	return strings.HasPrefix(reason, GivenUp) || strings.HasPrefix(reason, Skipped)
@@ -51,7 +45,7 @@ func ConcernsSignature(reason string) bool { return strings.Contains(reason, Unv
 // ConcernsPolicy reports whether a stored reason is that of a rejection by the policy.
 func ConcernsPolicy(reason string) bool { return strings.Contains(reason, MayNotPublish) }
 
-// CauseOf classifies the reason in a ledger entry.
+// CauseOf classifies a stored reason.
 func CauseOf(reason string) (c Cause) {
 	reason, c.NoContent = strings.CutSuffix(reason, NoContent)
 	rest, ok := strings.CutPrefix(reason, "signed by ")

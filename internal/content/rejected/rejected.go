@@ -1,11 +1,10 @@
 // Package rejected counts the rejected advertisements of each publisher by cause.
 //
-// The store's ledger has the outcome of every advertisement, but is keyed by CID. A Tally is an in-memory summary of the
-// ledger by publisher, which the store rebuilds when it opens. It needs no stored data of its own, so it is also correct
-// for stores of earlier releases, and for restored snapshots.
+// A Tally is an in-memory summary of the rejections in a store's logs, which the store rebuilds when it opens.
 package rejected
 
 import (
+	"maps"
 	"slices"
 	"sync"
 
@@ -45,129 +44,91 @@ type Count struct {
 
 // Limits on the causes that name a provider, because publishers choose those names.
 const (
-	maxCauses      = 100_000
+	maxProviders   = 100_000
 	maxChainCauses = 1024
 )
 
 // Tally holds the counts of one store. The zero value is empty. It is safe for concurrent use.
 type Tally struct {
 	mu       sync.RWMutex
-	chains   map[peer.ID]*chain
-	named    map[peer.ID]peer.ID // for each provider in a cause, the publisher of its latest rejection
-	causes   int                 // never decreases, so that a rejection is subtracted from the count that it was added to
-	givenUp  int                 // number of keys in all chains
+	chains   map[peer.ID]map[Cause]Count
+	named    map[peer.ID]peer.ID // for each provider in a cause, the publisher that was last counted with it
 	complete bool
-}
-
-type chain struct {
-	epoch    uint64
-	counts   map[Cause]Count
-	byPolicy int // sum of the counts that the policy caused
-	givenUp  givenUpSet
 }
 
 // Reset discards all counts, and marks the Tally as incomplete.
 func (t *Tally) Reset() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.chains, t.named, t.causes, t.complete = nil, nil, 0, false
-	t.givenUp = 0
+	t.chains, t.named, t.complete = nil, nil, false
 }
 
-// SetComplete records that the whole ledger has been counted.
+// SetComplete records that all logs have been counted.
 func (t *Tally) SetComplete() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.complete = true
 }
 
-// Complete reports whether the whole ledger has been counted. Until then, counts may be too low.
+// Complete reports whether all logs have been counted. Until then, counts may be too low.
 func (t *Tally) Complete() bool {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
 	return t.complete
 }
 
-// StartEpoch discards a publisher's counts because its progress was reset. Add then ignores earlier epochs.
-func (t *Tally) StartEpoch(publisher peer.ID, epoch uint64) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.chainAt(publisher, epoch)
-}
-
-// Forget drops the epoch of a publisher whose chain has had no advertisements since StartEpoch. The next chain may start at epoch 0.
+// Forget discards a publisher's counts.
 func (t *Tally) Forget(publisher peer.ID) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	delete(t.chains, publisher)
 }
 
-func (t *Tally) chainAt(publisher peer.ID, epoch uint64) *chain {
-	if t.chains == nil {
-		t.chains = make(map[peer.ID]*chain)
-		t.named = make(map[peer.ID]peer.ID)
-	}
-	if c := t.chains[publisher]; c == nil || c.epoch < epoch {
-		if c != nil {
-			t.givenUp -= len(c.givenUp.keys)
-		}
-		t.chains[publisher] = &chain{epoch: epoch, counts: make(map[Cause]Count)}
-	}
-	return t.chains[publisher]
-}
-
-// Add changes a count by delta. Calls commute, so the ledger can be counted while it changes.
-func (t *Tally) Add(publisher peer.ID, epoch uint64, reason string, delta int) {
-	cause := CauseOf(reason)
+// Replace sets a publisher's counts. reasons has the positive number of its rejections for each stored reason.
+func (t *Tally) Replace(publisher peer.ID, reasons map[string]int) {
+	counts := countByCause(reasons)
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	c := t.chainAt(publisher, epoch)
-	if epoch < c.epoch {
+	if len(counts) == 0 {
+		delete(t.chains, publisher)
 		return
 	}
-	if cause.Policy {
-		c.byPolicy += delta
+	if t.chains == nil {
+		t.chains = make(map[peer.ID]map[Cause]Count)
+		t.named = make(map[peer.ID]peer.ID)
 	}
-	if _, known := c.counts[cause]; !known && cause.Policy {
-		if t.causes < maxCauses && len(c.counts) < maxChainCauses {
-			t.causes++
-		} else {
-			cause.Actor, cause.Provider = "", ""
+	t.chains[publisher] = counts
+	for cause := range counts {
+		if len(t.named) < maxProviders {
+			t.named[cause.Provider] = publisher
 		}
 	}
-	count := c.counts[cause]
-	count.Ads += delta
-	if delta > 0 {
-		count.Cause, count.Reason = cause, reason
-		t.named[cause.Provider] = publisher
-	}
-	c.counts[cause] = count
 }
 
-// Counts returns a publisher's positive counts, in no particular order.
-func (t *Tally) Counts(publisher peer.ID) (counts []Count) {
-	t.mu.RLock()
-	defer t.mu.RUnlock()
-	if c := t.chains[publisher]; c != nil {
-		for _, count := range c.counts {
-			if count.Ads > 0 {
-				counts = append(counts, count)
-			}
+func countByCause(reasons map[string]int) map[Cause]Count {
+	counts := make(map[Cause]Count)
+	for reason, ads := range reasons {
+		cause := CauseOf(reason)
+		if _, known := counts[cause]; !known && len(counts) >= maxChainCauses {
+			cause.Actor, cause.Provider = "", ""
 		}
+		counts[cause] = Count{Cause: cause, Ads: counts[cause].Ads + ads, Reason: reason}
 	}
 	return counts
 }
 
-// Publishers returns the publishers that may have rejected advertisements.
-func (t *Tally) Publishers() (ids []peer.ID) {
+// Counts returns a publisher's counts, in no particular order.
+func (t *Tally) Counts(publisher peer.ID) []Count {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
-	for id, c := range t.chains {
-		if len(c.counts) > 0 {
-			ids = append(ids, id)
-		}
-	}
-	return ids
+	return slices.Collect(maps.Values(t.chains[publisher]))
+}
+
+// Publishers returns the publishers that have rejected advertisements.
+func (t *Tally) Publishers() []peer.ID {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	return slices.Collect(maps.Keys(t.chains))
 }
 
 // PublisherFor returns a publisher whose advertisements for the provider are rejected by the policy, or "".
@@ -179,14 +140,6 @@ func (t *Tally) PublisherFor(provider peer.ID) peer.ID {
 		return ""
 	}
 	return publisher
-}
-
-// MayReadmit reports whether a change of the policy could still admit an old advertisement of the publisher.
-func (t *Tally) MayReadmit(publisher peer.ID) bool {
-	t.mu.RLock()
-	defer t.mu.RUnlock()
-	c := t.chains[publisher]
-	return !t.complete || c != nil && c.byPolicy > 0
 }
 
 // Lifted returns the number of a publisher's advertisements that the policy had rejected and now allows. exact is false

@@ -24,43 +24,36 @@ func TestCauseIgnoresQuotedReasons(t *testing.T) {
 
 func TestTallyIsBoundedAndReturnsToZero(t *testing.T) {
 	var tally Tally
-	for _, step := range []struct{ delta, want int }{{1, maxChainCauses + 1}, {-1, 0}} {
-		for n := range 2 * maxChainCauses {
-			tally.Add("publisher", 0, policyReason(n), step.delta)
-		}
-		if got := len(tally.Counts("publisher")); got != step.want {
-			t.Errorf("got %d causes after adding %d to each, want %d", got, step.delta, step.want)
-		}
+	reasons := make(map[string]int)
+	for n := range 2 * maxChainCauses {
+		reasons[policyReason(n)] = 1
 	}
-}
-
-func TestTallyAllowsChangesDuringTheCount(t *testing.T) {
-	var tally Tally
-	tally.Add("retried", 0, "invalid", -1)
-	tally.StartEpoch("released", 1)
-	for _, id := range []peer.ID{"retried", "released"} {
-		tally.Add(id, 0, "invalid", 1)
-		if got := tally.Counts(id); len(got) > 0 {
-			t.Errorf("%s: got %+v, want no rejections", string(id), got)
-		}
+	tally.Replace("publisher", reasons)
+	counts, ads := tally.Counts("publisher"), 0
+	for _, count := range counts {
+		ads += count.Ads
+	}
+	if len(counts) != maxChainCauses+1 || ads != len(reasons) {
+		t.Errorf("got %d causes with %d advertisements, want %d with %d", len(counts), ads, maxChainCauses+1, len(reasons))
+	}
+	tally.Replace("publisher", nil)
+	if counts, publishers := tally.Counts("publisher"), tally.Publishers(); len(counts)+len(publishers) > 0 {
+		t.Errorf("got %d causes of %d publishers, want none", len(counts), len(publishers))
 	}
 }
 
 // Stores of all releases contain these texts.
 func TestStoredReasonsAreRecognized(t *testing.T) {
 	for _, test := range []struct {
-		reason           string
-		entries, givenUp bool
+		reason  string
+		givenUp bool
 	}{
-		{"status 404 Not Found", false, false},
-		{"entries: status 404 Not Found", true, false},
-		{"no answer: entries: connection refused", true, false},
-		{"given up after 24h0m0s: entries: status 404 Not Found", true, true},
-		{"skipped on request: status 404 Not Found", false, true},
+		{"status 404 Not Found", false},
+		{"entries: status 404 Not Found", false},
+		{"no answer: entries: connection refused", false},
+		{"given up after 24h0m0s: entries: status 404 Not Found", true},
+		{"skipped on request: status 404 Not Found", true},
 	} {
-		if got := ConcernsEntries(test.reason); got != test.entries {
-			t.Errorf("ConcernsEntries(%q) = %t, want %t", test.reason, got, test.entries)
-		}
 		if got := WasGivenUp(test.reason); got != test.givenUp {
 			t.Errorf("WasGivenUp(%q) = %t, want %t", test.reason, got, test.givenUp)
 		}

@@ -1,5 +1,5 @@
 // Package segment names the entries of a publisher's log. A name means the same at all members of a pool, so they can compare what they
-// have by comparing numbers. doc/engineers/segments.md describes the design.
+// have by comparing numbers. doc/engineers/replication.md describes the design.
 //
 // The package knows nothing about advertisements or chains, and must stay that way: it is all that the planner and the frontend need.
 package segment

@@ -19,19 +19,13 @@ import (
 // advertisement, so this suffices for about 1,000 per second.
 const maxAds = 1 << 16
 
-// Progress describes the part of a chain that the indexer has read without recording it.
-type Progress struct {
-	Ads uint64
-	// Complete is true if no known part of the chain is unread, although the store has unfinished walks.
-	Complete bool
-}
-
 // Checkpoint records how far a chain has been skimmed. A restart resumes there, instead of reading all advertisements since the quota
 // became full.
 type Checkpoint struct {
 	Publisher []byte
 	Head      cid.Cid // the newest head that got a section; undefined if only Cursors did
-	// Top and Cursors are the store's highest position and those of its unfinished walks. The checkpoint is valid only for these values.
+	// Top and Cursors are the number of advertisements in the log, and the positions of its unfinished walks. The checkpoint is valid only
+	// for these values.
 	Top     uint64
 	Cursors []uint64
 	// BelowCursors and BelowHead are the numbers of advertisements in the finished sections.
@@ -42,27 +36,23 @@ type Checkpoint struct {
 
 // Section is a part of a chain that is skimmed from its newest advertisement to its oldest.
 type Section struct {
-	At       facts.Position `json:",omitzero"` // takes the place of Pos if the store keeps a log of facts
 	Next     cid.Cid
-	Pos      uint64    // the position of Next
-	FromHead bool      // the section started at a head instead of a cursor, so its advertisements share one position
-	Stop     cid.Cid   // the previous head, if FromHead is set
-	Ads      uint64    // the number of advertisements that have been read
-	Passed   []cid.Cid // the ends of the store's spans among them
-	// RemovalsOnly is true if updates must be ignored, because they could overwrite newer ones at the same position.
-	RemovalsOnly bool
+	At       facts.Position `json:",omitzero"` // the position of Next
+	FromHead bool           // the section started at a head instead of an unfinished walk
+	Stop     cid.Cid        // the previous head, if FromHead is set
+	Ads      uint64         // the number of advertisements that have been read
 }
 
 // Tracker is safe for concurrent use.
 type Tracker struct {
 	changed func(...peer.ID)
 	ads     *lru.Cache[cid.Cid, struct{}]
-	chains  sync.Map // Progress by peer.ID
+	counts  sync.Map // uint64 by peer.ID
 
 	checkpoints sync.Map // Checkpoint by peer.ID
 }
 
-// NewTracker returns an empty Tracker, which calls changed after each call of SetProgress.
+// NewTracker returns an empty Tracker, which calls changed after each call of SetCount.
 func NewTracker(changed func(...peer.ID)) *Tracker {
 	ads, _ := lru.New[cid.Cid, struct{}](maxAds) // fails only if the size is not positive
 	return &Tracker{changed: changed, ads: ads}
@@ -74,21 +64,21 @@ func (t *Tracker) Add(ad cid.Cid) { t.ads.Add(ad, struct{}{}) }
 // Has reports whether an advertisement was added recently.
 func (t *Tracker) Has(ad cid.Cid) bool { return t.ads.Contains(ad) }
 
-// SetProgress replaces the progress of a publisher. The zero value deletes it.
-func (t *Tracker) SetProgress(publisher peer.ID, p Progress) {
-	if p == (Progress{}) {
-		t.chains.Delete(publisher)
+// SetCount sets the number of a publisher's advertisements that the indexer has read without recording them.
+func (t *Tracker) SetCount(publisher peer.ID, ads uint64) {
+	if ads == 0 {
+		t.counts.Delete(publisher)
 	} else {
-		t.chains.Store(publisher, p)
+		t.counts.Store(publisher, ads)
 	}
 	t.changed(publisher)
 }
 
-// Progress returns the zero value unless the publisher's chain is being skimmed.
-func (t *Tracker) Progress(publisher peer.ID) Progress {
-	stored, _ := t.chains.Load(publisher)
-	p, _ := stored.(Progress)
-	return p
+// Count returns the last value of SetCount, which is 0 unless the publisher's chain is being skimmed.
+func (t *Tracker) Count(publisher peer.ID) uint64 {
+	stored, _ := t.counts.Load(publisher)
+	ads, _ := stored.(uint64)
+	return ads
 }
 
 // SetCheckpoint replaces the checkpoint of a publisher.

@@ -61,9 +61,6 @@ type Ad struct {
 	Stages *Stages `json:",omitempty"`
 	// Complete is true if an indexer has processed this advertisement and all older ones.
 	Complete bool `json:",omitempty"`
-	// Early is true if an indexer has processed the advertisement, but may not have the content of all older ones. Frontends
-	// and assigners omit the field.
-	Early bool `json:",omitempty"`
 	// Imported is true if storetheindex processed the advertisement, and the index of storetheindex was then imported.
 	// The time and the outcome of the processing are not known.
 	Imported bool `json:",omitempty"`
@@ -81,12 +78,11 @@ type Recent struct {
 	Zone       string  `json:",omitempty"` // the indexer's zone
 	Replicas   int     // the pool's number of replicas, plus one if this indexer has just returned and does not count yet
 	AgeSeconds float64 // time since the indexer processed the advertisement
-	// Publisher and Height locate the advertisement. Height is 0 if it is unknown.
+	// Publisher identifies the log that has the advertisement.
 	Publisher peer.ID `json:",omitempty"`
-	Height    uint64  `json:",omitzero"`
 	// IsElsewhere is true if the indexer has the advertisement's entries in its log, but other members have its content.
 	IsElsewhere bool `json:",omitzero"`
-	// Change is the log entry that other members must apply, if the pool has segments and the advertisement can affect their content.
+	// Change is the log entry that other members must apply, if the advertisement can affect their content.
 	Change segment.Name `json:",omitzero"`
 }
 

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/signpost-index/signpost/internal/replicas/holdings"
+	"github.com/signpost-index/signpost/internal/replicas/placement"
 )
 
 // confirm clears the Indexed and Complete flags of a merged status until enough indexers confirm them. Without this
@@ -12,7 +13,7 @@ import (
 // respond "not found" for its content. The slice holds the statuses from the indexers that responded. awaited is
 // the result of awaitsAny.
 func confirm(merged Ad, answers []Ad, awaited bool) Ad {
-	merged.Recent, merged.Early = nil, false
+	merged.Recent = nil
 	complete := confirmed(answers, awaited, func(a Ad) bool { return a.Complete })
 	merged.Replicating = merged.Indexed && merged.Complete && !complete
 	merged.Complete = complete
@@ -26,16 +27,15 @@ func confirm(merged Ad, answers []Ad, awaited bool) Ad {
 // awaitsAny reports whether the pool must wait for one of the indexers that have not processed an advertisement. The statuses
 // are those of all indexers.
 func (p *Pool) awaitsAny(behind []string, statuses []Ad) bool {
-	var at Recent
-	for _, a := range statuses {
-		if a.Recent != nil && a.Recent.Publisher != "" && a.Recent.Height >= at.Height {
-			at = *a.Recent
-		}
-	}
-	if p.awaits == nil || at.Publisher == "" {
+	if p.awaits == nil {
 		return false
 	}
-	return slices.ContainsFunc(behind, func(find string) bool { return p.awaits(find, at.Publisher, at.Height, at.Change) })
+	return slices.ContainsFunc(statuses, func(a Ad) bool {
+		if a.Recent == nil || a.Recent.Publisher == "" {
+			return false
+		}
+		return slices.ContainsFunc(behind, func(find string) bool { return p.awaits(find, a.Recent.Publisher, a.Recent.Change) })
+	})
 }
 
 // asPending converts a status to Pending with the given reason. It is used when an indexer has processed the
@@ -58,7 +58,7 @@ func withholdAll(statuses []Ad) {
 // confirmed reports whether enough indexers agree on a property of an advertisement, such as Indexed, for the pool to
 // report that property. The predicate tests one indexer's status for the property.
 func confirmed(answers []Ad, awaited bool, has func(Ad) bool) bool {
-	domains := make(map[holdings.Domain]bool) // an indexer that answers at two addresses counts once
+	domains := make(map[placement.Domain]bool) // an indexer that answers at two addresses counts once
 	replicas, seconds, lagging := 0, 0.0, false
 	for _, a := range answers {
 		switch {
@@ -71,14 +71,14 @@ func confirmed(answers []Ad, awaited bool, has func(Ad) bool) bool {
 			return true
 		default:
 			if !a.Recent.IsElsewhere {
-				domains[holdings.DomainOf(a.Recent.Indexer, a.Recent.Zone)] = true
+				domains[placement.DomainOf(a.Recent.Indexer, a.Recent.Zone)] = true
 			}
 			replicas = max(replicas, a.Recent.Replicas)
 			seconds = max(seconds, a.Recent.AgeSeconds)
 		}
 	}
 	age := time.Duration(min(seconds, holdings.RelayedAfter.Seconds()) * float64(time.Second))
-	// Once enough replicas have the advertisement, a pending status alone causes no delay, because it may be that of a backfill.
+	// Once enough replicas have the advertisement, a pending status alone causes no delay, because it may be that of a new owner.
 	lagging = awaited || lagging && len(domains) < replicas
 	return (len(domains) > 0 || age >= holdings.ReportedAfter) && holdings.Confirmed(replicas, len(domains), age, lagging)
 }

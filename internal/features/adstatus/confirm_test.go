@@ -93,15 +93,16 @@ func TestPoolAwaitsEveryIndexerThatKeepsThePublisher(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	change := segment.Name{Segment: segment.ID{Born: 1}, N: 7}
 	has := func(indexer peer.ID) shelf {
-		recent := &Recent{Indexer: indexer, Replicas: 2, AgeSeconds: 20, Publisher: publisher, Height: 7}
+		recent := &Recent{Indexer: indexer, Replicas: 2, AgeSeconds: 20, Publisher: publisher, Change: change}
 		return shelf{anAd: {State: Indexed, Indexed: true, Recent: recent}}
 	}
 	for _, keeps := range []bool{false, true} {
 		p := poolOf(t, has(publisher), has(publisher[:len(publisher)-1]+"x"), shelf{anAd: {State: Unknown}})
 		third := p.indexers()[2].Find
-		p.Awaiting(func(find string, id peer.ID, height uint64, _ segment.Name) bool {
-			return keeps && find == third && id == publisher && height == 7
+		p.Awaiting(func(find string, id peer.ID, name segment.Name) bool {
+			return keeps && find == third && id == publisher && name == change
 		})
 		got, err := p.Ads(t.Context(), []cid.Cid{cid.MustParse(anAd)})
 		if err != nil || got[0].Indexed == keeps {

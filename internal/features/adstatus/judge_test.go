@@ -13,8 +13,8 @@ import (
 // TestPublisherStatusCombinesIndexers checks the combined status of a publisher. If only a frozen indexer has processed the newest ads,
 // the publisher is reported as waiting. It is reported as indexed once another indexer has taken over.
 func TestPublisherStatusCombinesIndexers(t *testing.T) {
-	const frozen = `{"Readings":[{"Indexer":"%[1]s","Publisher":"%[1]s","Frozen":true,"Role":"%[2]s","Ranges":[{"To":"old"}],"Mark":"old","Height":3,"LeftOut":2,"Passed":"new","PassedHeight":5}]}`
-	const owner = `{"Readings":[{"Indexer":"%[1]s","Publisher":"%[1]s","Role":"owner","Ranges":[{"From":"old"}],"Mark":"new","Height":5}]}`
+	const frozen = `{"Readings":[{"Indexer":"%[1]s","Publisher":"%[1]s","Frozen":true,"Role":"%[2]s","Mark":"old","Height":3,"LeftOut":2}]}`
+	const owner = `{"Readings":[{"Indexer":"12D3KooWF2uBBKjGJA7LqUWjAcXcnwkAjXjBQDKFTafDkfgCUJDw","Publisher":"%[1]s","Role":"owner","Continued":"%[1]s","Mark":"new","Height":5}]}`
 	serve := func(status, record string) Indexer {
 		srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			body := status

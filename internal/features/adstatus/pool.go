@@ -70,7 +70,7 @@ type Pool struct {
 	timedOut   sync.Map      // the find URLs of indexers whose last request timed out
 
 	// awaits is the argument of Awaiting, or nil.
-	awaits func(find string, publisher peer.ID, height uint64, change segment.Name) bool
+	awaits func(find string, publisher peer.ID, change segment.Name) bool
 }
 
 var _ Source = (*Pool)(nil)
@@ -84,9 +84,9 @@ func NewPool(indexers func() []Indexer, client *http.Client) *Pool {
 }
 
 // Awaiting makes p wait for indexers that have not seen an advertisement yet, because it may remove content that they return.
-// The function reports whether the indexer with that find URL keeps the publisher, and has yet to process the
-// advertisement that the fields of Recent locate. Awaiting returns p, and must be called before any query. Only Signpost uses it.
-func (p *Pool) Awaiting(awaits func(find string, publisher peer.ID, height uint64, change segment.Name) bool) *Pool {
+// The function reports whether the indexer with that find URL keeps the publisher, and has yet to apply the
+// entry that Recent.Change names. Awaiting returns p, and must be called before any query. Only Signpost uses it.
+func (p *Pool) Awaiting(awaits func(find string, publisher peer.ID, change segment.Name) bool) *Pool {
 	p.awaits = awaits
 	return p
 }

@@ -58,7 +58,7 @@ func (s syncStatus) chainReadings(id peer.ID, info *find.ProviderInfo) []judge.R
 	if len(readings) == 0 {
 		return nil
 	}
-	// Indexers can know a provider from different chains, whose heights are not comparable.
+	// Indexers can know a provider from different chains, whose logs are not comparable.
 	chain := readings[0].Publisher
 	if info != nil && info.Publisher != nil && s.reportsOn(info.Publisher.ID) {
 		chain = info.Publisher.ID

@@ -66,7 +66,7 @@ func TestInitialSyncHasNoEstimateDuringAWalk(t *testing.T) {
 func TestStatusCountsPublishersByTheirContent(t *testing.T) {
 	progress := func(err string, o admin.Obstacles) Progress {
 		p := Progress{Walking: o.Walking, Error: err}
-		role := admin.PublisherRole{Role: admin.RoleOwner, Ranges: []admin.Range{{}}, LastError: err, Obstacles: o}
+		role := admin.PublisherRole{Role: admin.RoleOwner, LastError: err, Obstacles: o}
 		if !o.Walking {
 			p.Mark, role.Mark, role.Height = adOf(1, 5000), "head", 5000
 		}
@@ -93,7 +93,7 @@ func TestStatusCountsPublishersByTheirContent(t *testing.T) {
 }
 
 func TestFrozenSyncHasNoRateAndCountsSkippedAds(t *testing.T) {
-	frozen := judge.Reading{Frozen: true, PublisherRole: admin.PublisherRole{Role: admin.RoleOwner, Top: 40, Above: 40, LeftOut: 10}}
+	frozen := judge.Reading{Frozen: true, PublisherRole: admin.PublisherRole{Role: admin.RoleOwner, LeftOut: 10}}
 	p, now := Progress{Done: 40, Readings: []judge.Reading{frozen}}, time.Now()
 	e := &entry{initial: true}
 	e.setHint(&hint{providers: []listedProvider{{}}}, now)

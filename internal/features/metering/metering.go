@@ -12,10 +12,8 @@ import (
 	"time"
 
 	"github.com/signpost-index/signpost/api"
-	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/internal/base/userinput"
 	"github.com/signpost-index/signpost/internal/content/protocols"
-	"github.com/signpost-index/signpost/internal/replicas/holdings"
 )
 
 const (
@@ -49,14 +47,13 @@ type Provider struct {
 type Member struct {
 	Report
 	Chains map[string]Chain // by provider
-	// Replicas is the pool's number of replicas if it has segments, and otherwise 0. The ranges of the chains then mean nothing.
+	// Replicas is the pool's number of replicas, or 0 if the indexer does not know it.
 	Replicas int `json:",omitzero"`
 }
 
-// Chain identifies the publisher and the chain ranges from which an indexer has a provider's content.
+// Chain identifies the publisher from which an indexer has a provider's content.
 type Chain struct {
 	Publisher string
-	Ranges    []admin.Range
 	Protocols protocols.Set `json:",omitzero"` // the protocols that this content offers
 }
 
@@ -110,12 +107,6 @@ func Handler(getReport func(context.Context, http.Header) (*Report, error), next
 	return api.Below(Path, serve, api.Below(Path+"/", serve, next))
 }
 
-// indexerCounts holds one indexer's counts for a provider, and the chain ranges that the counts cover.
-type indexerCounts struct {
-	Provider
-	part holdings.Part
-}
-
 // Merge combines the reports of a pool's indexers into one report. Content that is replicated on several indexers is
 // counted once.
 //
@@ -124,12 +115,12 @@ type indexerCounts struct {
 // the same in the whole pool as within the individual indexers.
 func Merge(members []*Member) *Report {
 	type source struct{ provider, publisher string }
-	shares := make(map[source][]indexerCounts)
+	shares := make(map[source][]Provider)
 	offered := make(map[string]protocols.Set) // by provider
 	merged := &Report{}
 	var stored Total // sums over all replicas
 	var storedMultihashes uint64
-	replicas := 0
+	replicas := 1
 	for _, m := range members {
 		replicas = max(replicas, m.Replicas)
 		if merged.MeasuredAt.IsZero() || m.MeasuredAt.Before(merged.MeasuredAt) {
@@ -140,7 +131,7 @@ func Merge(members []*Member) *Report {
 		for _, p := range m.Providers {
 			chain := m.Chains[p.ProviderID]
 			key := source{p.ProviderID, chain.Publisher}
-			shares[key] = append(shares[key], indexerCounts{p, holdings.Part{Ranges: chain.Ranges}})
+			shares[key] = append(shares[key], p)
 			offered[p.ProviderID] |= chain.Protocols
 			stored.Slots += p.Slots
 			storedMultihashes += p.Multihashes
@@ -150,12 +141,7 @@ func Merge(members []*Member) *Report {
 	var multihashes uint64
 	active := &merged.Totals.Active
 	for key, all := range shares {
-		var one Provider
-		if replicas > 0 {
-			one = oneReplicaOfSegments(all, uint64(replicas))
-		} else {
-			one = oneReplica(all)
-		}
+		one := oneReplica(all, uint64(replicas))
 		p := providers[key.provider]
 		p.ProviderID = key.provider
 		p.Protocols = offered[key.provider]
@@ -174,30 +160,9 @@ func Merge(members []*Member) *Report {
 	return merged
 }
 
-// oneReplica estimates the counts of a single replica of a chain, from the counts of all indexers. If some indexers
-// have the whole chain, it uses the largest of their counts. Otherwise it sums the counts of all indexers, and divides
-// by the number of complete replicas that their ranges form.
-func oneReplica(shares []indexerCounts) Provider {
-	var whole, sum Provider
-	var parts []holdings.Part
-	for _, s := range shares {
-		if holdings.Copies([]holdings.Part{s.part}, admin.Range{}, 0, 1) == 1 && s.Slots > whole.Slots {
-			whole = s.Provider
-		}
-		parts = append(parts, s.part)
-		sum.Multihashes += s.Multihashes
-		sum.Slots += s.Slots
-	}
-	if whole.Slots > 0 {
-		return whole
-	}
-	replicas := uint64(max(holdings.Copies(parts, admin.Range{}, 0, len(parts)), 1))
-	return Provider{Multihashes: sum.Multihashes / replicas, Slots: sum.Slots / replicas}
-}
-
-// oneReplicaOfSegments is like oneReplica, for a pool that has segments. Any indexer may have any part of the content. No indexer has
-// an item twice, so the result is at least the largest count, even while replicas are missing.
-func oneReplicaOfSegments(shares []indexerCounts, replicas uint64) Provider {
+// oneReplica estimates the counts of a single replica of a chain, from the counts of all indexers. Any indexer may have any part of the
+// content. No indexer has an item twice, so the result is at least the largest count, even while replicas are missing.
+func oneReplica(shares []Provider, replicas uint64) Provider {
 	var largest, sum Provider
 	for _, s := range shares {
 		largest.Multihashes, largest.Slots = max(largest.Multihashes, s.Multihashes), max(largest.Slots, s.Slots)

@@ -1,13 +1,9 @@
 package metering
 
-import (
-	"testing"
+import "testing"
 
-	"github.com/signpost-index/signpost/api/admin"
-)
-
-func member(publisher string, multihashes uint64, from, to string) *Member {
-	m := &Member{Chains: map[string]Chain{"p": {Publisher: publisher, Ranges: []admin.Range{{From: from, To: to}}}}}
+func member(publisher string, multihashes uint64, replicas int) *Member {
+	m := &Member{Replicas: replicas, Chains: map[string]Chain{"p": {Publisher: publisher}}}
 	m.Providers = []Provider{{ProviderID: "p", Multihashes: multihashes, Slots: multihashes}}
 	m.Totals.Active = Total{Entries: multihashes, Slots: multihashes, ValueBytes: 8 * multihashes}
 	return m
@@ -15,11 +11,11 @@ func member(publisher string, multihashes uint64, from, to string) *Member {
 
 func TestMergeCountsReplicasOnce(t *testing.T) {
 	for name, members := range map[string][]*Member{
-		"two replicas, one behind":    {member("a", 90, "", ""), member("a", 100, "", "")},
-		"a handoff":                   {member("a", 60, "", "m"), member("a", 40, "m", "")},
-		"a replica and a surplus":     {member("a", 60, "", "m"), member("a", 100, "", "")},
-		"two replicas with handoffs":  {member("a", 60, "", "m"), member("a", 40, "m", ""), member("a", 70, "", "n"), member("a", 30, "n", "")},
-		"two publishers, one replica": {member("a", 60, "", ""), member("b", 40, "", "")},
+		"two replicas, one behind":       {member("a", 90, 2), member("a", 100, 2)},
+		"a replica that is being copied": {member("a", 10, 2), member("a", 100, 2)},
+		"one replica on two machines":    {member("a", 60, 1), member("a", 40, 1)},
+		"two replicas on four machines":  {member("a", 60, 2), member("a", 40, 2), member("a", 70, 2), member("a", 30, 2)},
+		"two publishers, one replica":    {member("a", 60, 0), member("b", 40, 0)},
 	} {
 		got := Merge(members)
 		want := Provider{ProviderID: "p", Multihashes: 100, Slots: 100}

@@ -194,7 +194,6 @@ type Node struct {
 	Measured               Measured  // lookup latency and failures, as frontends measure them
 	Plain                  bool      // not a Signpost indexer, so Rate and Lag are unknown
 	Old                    bool      // the indexer is unresponsive, so its figures are from the last successful poll
-	Filling                int       // number of publishers that it is backfilling
 	Seen                   time.Time // time of the last successful poll
 	Actions                []Action
 	Keep                   string // why the indexer cannot be removed now; empty if removal may be possible
@@ -328,7 +327,6 @@ type Place struct {
 	Since       time.Time
 	Height      uint64
 	Lag         int
-	Filling     bool
 	Rate        float64
 	LastError   string
 }

@@ -40,11 +40,9 @@ func (p *Pool) plain(s string) string {
 // stepTemplates holds two text templates for each kind of step. The first is for a planned or running step, and the
 // second is for a finished step.
 var stepTemplates = map[string][2]string{
-	"assign":   {"PUBLISHERS to ON", "assigned to ON"},
-	"handoff":  {"PUBLISHERS from FROM to ON", "moved from FROM to ON"},
-	"close":    {"PUBLISHERS closed at ON, which keeps its content", "closed at ON, which keeps its content"},
-	"backfill": {"older advertisements of PUBLISHERS to ON", "older advertisements fetched by ON"},
-	"release":  {"PUBLISHERS removed from ON", "removed from ON"},
+	"assign":  {"PUBLISHERS to ON", "assigned to ON"},
+	"handoff": {"PUBLISHERS from FROM to ON", "moved from FROM to ON"},
+	"release": {"PUBLISHERS removed from ON", "removed from ON"},
 }
 
 // step describes a step of a plan. If publishers is not empty, it names the step's publishers, and the text describes a

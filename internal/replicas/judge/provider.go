@@ -11,6 +11,7 @@ import (
 
 	"github.com/signpost-index/signpost/api/find"
 	"github.com/signpost-index/signpost/internal/replicas/holdings"
+	"github.com/signpost-index/signpost/internal/replicas/placement"
 )
 
 // maxCheckpoints limits the checkpoints that are read from one provider record. Indexers send up to four.
@@ -121,9 +122,9 @@ func highestConfirmed(replicas, holders []*find.ProviderInfo) (confirmed find.Ch
 // mayMissRemovals reports whether a holder has yet to reach the checkpoint c of the replica r, or an indexer may be on another branch.
 //
 // An indexer can have a greater height than c although it has made no progress since r reached c. Normally r is just slower, and
-// has the advertisements in between pending. Otherwise, or if r has left a branch, that indexer may still be on the longer, abandoned one.
+// has the advertisements in between pending. Otherwise that indexer may still be on the longer, abandoned one.
 func mayMissRemovals(r *find.ProviderInfo, c find.Checkpoint, replicas, holders []*find.ProviderInfo) bool {
-	mayHaveForked := r.Lag == 0 || r.Replica.OffChain
+	mayHaveForked := r.Lag == 0
 	holderLags := func(h *find.ProviderInfo) bool {
 		// Heights may be estimates, so the advertisement decides first.
 		level := h.LastAdvertisement == c.Ad || h.LastAdvertisement == r.Replica.Checkpoints[0].Ad
@@ -141,10 +142,10 @@ func mayMissRemovals(r *find.ProviderInfo, c find.Checkpoint, replicas, holders 
 // still catching up to it. An indexer is not counted just because it reports a greater height, since it may be on
 // another branch. An indexer that answers at two addresses is counted once.
 func countAtCheckpoint(replicas []*find.ProviderInfo, c find.Checkpoint) (have int, lagging bool) {
-	var domains []holdings.Domain
+	var domains []placement.Domain
 	for _, r := range replicas {
 		own := r.Replica.Checkpoints[:min(len(r.Replica.Checkpoints), maxCheckpoints)]
-		domain := holdings.DomainOf(r.Replica.Indexer, r.Replica.Zone)
+		domain := placement.DomainOf(r.Replica.Indexer, r.Replica.Zone)
 		switch {
 		case !slices.ContainsFunc(own, func(o find.Checkpoint) bool { return o.Ad == c.Ad }):
 			// An indexer that knows of no newer advertisement lags too, because it may be cut off.

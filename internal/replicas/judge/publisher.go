@@ -106,7 +106,7 @@ func Publisher(readings []Reading, numUnreported int, admissions ...Admission) J
 func (j *Judgement) setFetching(readings []Reading) {
 	fetching := indexersWhere(readings, func(r *Reading) bool {
 		idle := losesContent(*r) && !r.hasUnappliedAds() && !r.Obstacles.Retrying
-		return r.Role == admin.RoleOwner && !r.Frozen && !r.Silent && !idle
+		return r.isReader() && !idle
 	})
 	j.State = Indexing
 	if cause := fetchError(readings, fetching); cause != "" {
@@ -221,7 +221,7 @@ func combinedObstacles(readings []Reading) (all admin.Obstacles) {
 // atAllOwners reports whether there is a responsive owner, and the condition holds at each one.
 func atAllOwners(readings []Reading, holds func(*admin.Obstacles) bool) (owned bool) {
 	for i := range readings {
-		if r := &readings[i]; r.Role == admin.RoleOwner && !r.Silent {
+		if r := &readings[i]; r.isOwner() && !r.Silent {
 			if !holds(&r.Obstacles) {
 				return false
 			}

@@ -13,24 +13,34 @@ import (
 // content, so those without room are replaced.
 func (pl *planner) planOwners(publisher peer.ID) (owners []*Member) {
 	var logBytes uint64
-	for i := range pl.Members {
-		logBytes = max(logBytes, pl.Members[i].Reports[publisher].LogBytes())
+	for _, m := range pl.reporting[publisher] {
+		logBytes = max(logBytes, m.Reports[publisher].LogBytes())
 	}
 	hasLog := func(m *Member) bool { return m.Reports[publisher].Role != segment.Holder }
 	hasRoom := func(m *Member) bool {
 		return hasLog(m) && m.Room > 0 && !m.Closed[publisher] || m.accepts(logBytes) && pl.Policy.Accepts(m.ID, publisher)
 	}
-	candidates := pl.matching(func(m *Member) bool {
+	isCandidate := func(m *Member) bool {
 		return !m.IsDraining && (hasLog(m) || hasRoom(m)) && pl.Policy.Allows(m.ID, publisher)
-	})
+	}
+	inPlace := func(m *Member) bool { return hasLog(m) && hasRoom(m) }
+
+	q := pl.quorum(publisher)
+	candidates := pl.reporters(publisher, func(m *Member) bool { return inPlace(m) && isCandidate(m) })
+	if !q.isMetBy(candidates) {
+		candidates = filter(pl.staying, isCandidate)
+	}
+	fitness := make(map[*Member]int, len(candidates))
+	for _, m := range candidates {
+		fitness[m] = 2*count(hasRoom(m)) + count(hasLog(m))
+	}
 	slices.SortStableFunc(candidates, func(a, b *Member) int {
-		if order := cmp.Or(count(hasRoom(b))-count(hasRoom(a)), count(hasLog(b))-count(hasLog(a))); order != 0 {
+		if order := fitness[b] - fitness[a]; order != 0 {
 			return order
 		}
 		return cmp.Or(pl.Policy.Compare(publisher, a.ID, b.ID), cmp.Compare(b.Room, a.Room))
 	})
-	q := pl.Quorum(publisher)
-	owners = pl.choose(q, candidates, func(m *Member) bool { return hasLog(m) && hasRoom(m) })
+	owners = pl.choose(publisher, q, candidates, inPlace)
 	for _, m := range owners {
 		pl.plan.Owners[publisher] = append(pl.plan.Owners[publisher], m.ID)
 	}
@@ -38,8 +48,10 @@ func (pl *planner) planOwners(publisher peer.ID) (owners []*Member) {
 		pl.plan.Cramped = append(pl.plan.Cramped, publisher)
 	}
 
-	for _, m := range pl.matching(func(m *Member) bool { return !m.IsDown }) {
+	newcomers := filter(owners, func(m *Member) bool { return !slices.Contains(pl.reporting[publisher], m) })
+	for _, m := range slices.Concat(pl.reporting[publisher], newcomers) {
 		switch isChosen := slices.Contains(owners, m); {
+		case m.IsDown:
 		case isChosen && (!hasLog(m) || m.Closed[publisher] && hasRoom(m)):
 			pl.add(m, Step{Verb: Own, Publisher: publisher, Bytes: logBytes})
 			pl.Policy.Assign(m.ID, publisher)

@@ -59,6 +59,7 @@ func (p *Pool) Plan(publishers []peer.ID) Plan {
 		plan:    Plan{Owners: make(map[peer.ID][]peer.ID, len(publishers)), KeptIn: make(map[string]bool)},
 		sources: make(map[[2]peer.ID]bool),
 	}
+	pl.index(len(publishers))
 	if p.Policy == nil {
 		owned := make(map[peer.ID]int)
 		for _, m := range p.Members {
@@ -84,6 +85,41 @@ type planner struct {
 	*Pool   // a copy, in which Member.Room excludes what the steps so far need
 	plan    Plan
 	sources map[[2]peer.ID]bool // the targets and sources of the copies so far
+	// reporting has the members with a report of each publisher. The others matter only if the publisher needs a further member.
+	reporting map[peer.ID][]*Member
+	staying   []*Member // the members that are not draining
+	// hadRoom has the members that accepted content before the first step. They keep the copies that they have started. The steps count
+	// the loaded part of such a copy a second time, so Member.Room would end it just before it is complete.
+	hadRoom map[*Member]bool
+}
+
+// index sets reporting, staying and hadRoom.
+func (pl *planner) index(publishers int) {
+	pl.reporting = make(map[peer.ID][]*Member, publishers)
+	pl.hadRoom = make(map[*Member]bool, len(pl.Members))
+	for i := range pl.Members {
+		pl.hadRoom[&pl.Members[i]] = pl.Members[i].accepts(0)
+		if !pl.Members[i].IsDraining {
+			pl.staying = append(pl.staying, &pl.Members[i])
+		}
+		for publisher := range pl.Members[i].Reports {
+			pl.reporting[publisher] = append(pl.reporting[publisher], &pl.Members[i])
+		}
+	}
+}
+
+// reporters returns the members with a report of a publisher for which match is true.
+func (pl *planner) reporters(publisher peer.ID, match func(*Member) bool) []*Member {
+	return filter(pl.reporting[publisher], match)
+}
+
+func filter(members []*Member, match func(*Member) bool) []*Member {
+	return slices.DeleteFunc(slices.Clone(members), func(m *Member) bool { return !match(m) })
+}
+
+// quorum is like Pool.Quorum, but does not examine the draining members.
+func (pl *planner) quorum(publisher peer.ID) Quorum {
+	return quorumOf(pl.staying, pl.Policy, publisher)
 }
 
 // add appends a step for a member, and takes the room that it needs.
@@ -94,8 +130,9 @@ func (pl *planner) add(m *Member, step Step) {
 }
 
 // choose returns a quorum of the candidates, which are sorted by preference. inPlace reports whether a member needs no step to be in it.
-func (pl *planner) choose(q Quorum, candidates []*Member, inPlace func(*Member) bool) []*Member {
-	if !pl.StaysPut {
+func (pl *planner) choose(publisher peer.ID, q Quorum, candidates []*Member, inPlace func(*Member) bool) []*Member {
+	// A draining member may drop only what a whole quorum has.
+	if !pl.StaysPut || len(pl.reporters(publisher, func(m *Member) bool { return m.IsDraining && inPlace(m) })) > 0 {
 		return q.choose(candidates)
 	}
 	current := slices.DeleteFunc(slices.Clone(candidates), func(m *Member) bool { return !inPlace(m) })

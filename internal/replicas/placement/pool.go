@@ -1,5 +1,5 @@
 // Package placement decides which members of a pool keep each publisher's log and segments, and what the pool can do without. It implements
-// the pool's part of rules 4 to 6 in doc/engineers/segments.md.
+// the pool's part of rules 4 to 6 in doc/engineers/replication.md.
 //
 // All of its functions are pure, and only compare the numbers in segment.Report. The package must not import anything that knows an
 // advertisement, a height or a position.
@@ -39,6 +39,8 @@ type Member struct {
 	Room uint64
 	// IsDown is true if the member does not respond. The planner relies on its last reports, so that a restart causes no copies.
 	IsDown bool
+	// IsSlow is set with IsDown if the member is probably only busy. It keeps its place for the segments that it has yet to report.
+	IsSlow bool
 	// IsDraining is true if everything is to move to other members.
 	IsDraining bool
 	// IsPaused is true if an operator has frozen the member. Other zones then take its place, whereas a zone that is full is waited for.
@@ -52,18 +54,21 @@ type Member struct {
 	Reports map[peer.ID]segment.Report // by publisher
 }
 
-// zone identifies a set of members that can fail together.
-type zone struct {
-	name   string
+// Domain identifies a set of members that can fail together.
+type Domain struct {
+	zone   string
 	member peer.ID
 }
 
-func (m *Member) zone() zone {
-	if m.Zone == "" {
-		return zone{member: m.ID}
+// DomainOf returns the failure domain of a member. A member without a zone is a domain of its own.
+func DomainOf(member peer.ID, zone string) Domain {
+	if zone == "" {
+		return Domain{member: member}
 	}
-	return zone{name: m.Zone}
+	return Domain{zone: zone}
 }
+
+func (m *Member) domain() Domain { return DomainOf(m.ID, m.Zone) }
 
 // accepts reports whether the member can take new content of the given size now.
 func (m *Member) accepts(bytes uint64) bool {
@@ -73,14 +78,29 @@ func (m *Member) accepts(bytes uint64) bool {
 // Quorum is the number of members, and of distinct zones among them, that must keep a log or a segment.
 type Quorum struct{ Members, Zones int }
 
-// Quorum returns the quorum for a publisher. It requires different zones as far as the pool has them.
+// Quorum returns the quorum for a publisher. It requires different zones as far as the pool has them. A standby's zone counts only if the
+// other members that have room are too few.
 func (p *Pool) Quorum(publisher peer.ID) Quorum {
-	policy, zones := p.policy(), make(map[zone]bool)
-	replicas := policy.Replicas(publisher)
-	for i := 0; i < len(p.Members) && len(zones) < replicas; i++ {
-		if m := &p.Members[i]; !m.IsDraining && !m.IsPaused && policy.Allows(m.ID, publisher) {
-			zones[m.zone()] = true
+	return quorumOf(p.matching(func(m *Member) bool { return !m.IsDraining }), p.policy(), publisher)
+}
+
+// quorumOf implements Pool.Quorum, given the members that are not draining.
+func quorumOf(members []*Member, policy Policy, publisher peer.ID) Quorum {
+	replicas, zones, withRoom := policy.Replicas(publisher), make(map[Domain]bool), 0
+	addZones := func(ofStandbys bool) {
+		for _, m := range members {
+			if len(zones) == replicas {
+				return
+			}
+			if m.IsStandby == ofStandbys && !m.IsPaused && policy.Allows(m.ID, publisher) {
+				zones[m.domain()] = true
+				withRoom += count(m.Room > 0)
+			}
 		}
+	}
+	addZones(false)
+	if withRoom < replicas {
+		addZones(true)
 	}
 	return Quorum{Members: replicas, Zones: len(zones)}
 }
@@ -92,7 +112,7 @@ func (q Quorum) choose(candidates []*Member) (chosen []*Member) {
 		if len(chosen) == q.Members {
 			break
 		}
-		if slices.ContainsFunc(chosen, func(other *Member) bool { return other.zone() == m.zone() }) {
+		if slices.ContainsFunc(chosen, func(other *Member) bool { return other.domain() == m.domain() }) {
 			if repeats >= q.Members-q.Zones {
 				continue
 			}
@@ -114,12 +134,4 @@ func (p *Pool) matching(match func(*Member) bool) (members []*Member) {
 		}
 	}
 	return members
-}
-
-// forgotten returns the time until which a publisher's segments are void, according to any member.
-func (p *Pool) forgotten(publisher peer.ID) (until segment.Time) {
-	for i := range p.Members {
-		until = max(until, p.Members[i].Reports[publisher].Forgotten)
-	}
-	return until
 }

@@ -26,6 +26,11 @@ func (s *segmentPlan) isCompleteAt(m *Member) bool {
 	return s.at(m).Have >= s.needs || s.isOpen && !m.IsDown && m.Room > 0 && keepsUp(m.Reports[s.publisher], s.id)
 }
 
+// willStreamTo reports whether a member is an owner that has yet to report an open segment. It will get the items with their entries.
+func (s *segmentPlan) willStreamTo(m *Member) bool {
+	return s.isOpen && m.Reports[s.publisher].Role == segment.Owner && s.at(m) == segment.Holding{}
+}
+
 // keepsUp reports whether a member is an owner that has all items of a segment that its log knows.
 func keepsUp(r segment.Report, id segment.ID) bool {
 	return r.Role == segment.Owner && r.Segments[id].Applied > 0 && r.Segments[id].Have >= r.Segments[id].Live
@@ -35,11 +40,10 @@ func (s *segmentPlan) missingBytes(m *Member) uint64 { return s.bytes - s.at(m).
 
 // planSegments adds the copies and drops that give each segment of a publisher exactly its replicas.
 func (pl *planner) planSegments(publisher peer.ID, owners []*Member) {
-	forgotten, q, unplaced := pl.forgotten(publisher), pl.Quorum(publisher), pl.plan.Unplaced
+	forgotten, q, unplaced := pl.forgotten(publisher), pl.quorum(publisher), pl.plan.Unplaced
 	segments := make(map[segment.ID]*segmentPlan)
 	isUsed := make(map[*Member]bool) // the members that have or get items of the publisher
-	for i := range pl.Members {
-		m := &pl.Members[i]
+	for _, m := range pl.reporting[publisher] {
 		for id, holding := range m.Reports[publisher].Segments {
 			if id.Born <= forgotten {
 				continue
@@ -73,19 +77,24 @@ func (pl *planner) chooseKeepers(s *segmentPlan, owners []*Member, isUsed map[*M
 	if s.needs == 0 {
 		return nil
 	}
-	candidates := pl.matching(func(m *Member) bool {
-		isRestarting := m.IsDown && slices.Contains(owners, m) && s.at(m).Have > 0 // it gets the rest of the reader's segment later
-		hasRoom := m.accepts(s.missingBytes(m)) || s.at(m).IsIncoming && m.accepts(0)
+	isCandidate := func(m *Member) bool {
+		// Such an owner gets the rest of the reader's segment later.
+		isDelayed := m.IsDown && slices.Contains(owners, m) && (s.at(m).Have > 0 || m.IsSlow)
+		hasRoom := m.accepts(s.missingBytes(m)) || s.at(m).IsIncoming && pl.hadRoom[m]
 		mayCopy := hasRoom && pl.Policy.Allows(m.ID, s.publisher) && pl.Policy.Accepts(m.ID, s.publisher)
-		return !m.IsDraining && (s.isCompleteAt(m) || mayCopy || isRestarting)
-	})
+		return !m.IsDraining && (s.isCompleteAt(m) || mayCopy || isDelayed)
+	}
+	candidates := pl.reporters(s.publisher, func(m *Member) bool { return !m.IsDraining && s.isCompleteAt(m) })
+	if !s.quorum.isMetBy(candidates) {
+		candidates = filter(pl.staying, isCandidate)
+	}
 	rank(candidates,
 		func(m *Member) int { return count(s.isCompleteAt(m)) },
 		func(m *Member) int { return count(s.at(m).Needs > 0 || s.at(m).IsIncoming) },
 		func(m *Member) int { return count(slices.Contains(owners, m)) },
 		func(m *Member) int { return count(!m.IsStandby) },
 		func(m *Member) int { return count(isUsed[m]) })
-	return pl.choose(s.quorum, candidates, s.isCompleteAt)
+	return pl.choose(s.publisher, s.quorum, candidates, s.isCompleteAt)
 }
 
 func (pl *planner) planCopies(s *segmentPlan, keepers []*Member) {
@@ -96,10 +105,10 @@ func (pl *planner) planCopies(s *segmentPlan, keepers []*Member) {
 		if len(keepers) < s.quorum.Members && target.Zone != "" {
 			pl.plan.KeptIn[target.Zone] = true
 		}
-		if target.IsDown {
+		if target.IsDown || s.willStreamTo(target) {
 			continue
 		}
-		sources := pl.matching(func(m *Member) bool { return !m.IsDown && s.at(m).Needs > s.at(target).Have })
+		sources := pl.reporters(s.publisher, func(m *Member) bool { return !m.IsDown && s.at(m).Needs > s.at(target).Have })
 		if len(sources) == 0 && s.isCompleteAt(target) && s.at(target).IsIncoming {
 			pl.add(target, Step{Verb: Abandon, Publisher: s.publisher, Segment: s.id})
 		}
@@ -118,7 +127,7 @@ func (pl *planner) planCopies(s *segmentPlan, keepers []*Member) {
 
 // planDrops asks only for drops that would be approved now, because a withdrawal that has to be undone weakens the pool in the meantime.
 func (pl *planner) planDrops(s *segmentPlan, keepers []*Member) {
-	for _, m := range pl.matching(func(m *Member) bool { return !m.IsDown && !slices.Contains(keepers, m) }) {
+	for _, m := range pl.reporters(s.publisher, func(m *Member) bool { return !m.IsDown && !slices.Contains(keepers, m) }) {
 		holding := s.at(m)
 		// An owner may keep promising a segment without items. A drop would only seal it, if the owner is writing to it.
 		hasAnything := holding.Needs > 0 || holding.IsIncoming || holding.Have > 0 && m.Reports[s.publisher].Role == segment.Holder
@@ -126,4 +135,12 @@ func (pl *planner) planDrops(s *segmentPlan, keepers []*Member) {
 			pl.add(m, Step{Verb: Drop, Publisher: s.publisher, Segment: s.id})
 		}
 	}
+}
+
+// forgotten returns the time until which a publisher's segments are void, according to any member.
+func (pl *planner) forgotten(publisher peer.ID) (until segment.Time) {
+	for _, m := range pl.reporting[publisher] {
+		until = max(until, m.Reports[publisher].Forgotten)
+	}
+	return until
 }

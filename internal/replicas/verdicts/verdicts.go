@@ -5,16 +5,24 @@ package verdicts
 import (
 	"context"
 
+	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/signpost-index/signpost/internal/content/segment"
 )
 
 // Observer observes one process. It must be safe for concurrent use.
 type Observer interface {
 	// FrontendStarted is called before a frontend first polls its indexers. The argument is valid until ctx ends.
 	FrontendStarted(ctx context.Context, f Frontend)
-	// Releasing is called just before an indexer deletes its replica of a publisher.
-	Releasing(publisher peer.ID)
+	// IndexerStarted is called before an indexer first reads a chain or follows a log.
+	IndexerStarted(ItemsOf)
+	// Deleting is called just before an indexer drops segments of a publisher, or releases it.
+	Deleting(publisher peer.ID)
 }
+
+// ItemsOf returns the names of an advertisement's live items in an indexer's log. It is safe for concurrent use.
+type ItemsOf func(publisher peer.ID, ad cid.Cid) []segment.Name
 
 // Frontend gives access to the current verdicts of a frontend. It is safe for concurrent use.
 type Frontend interface {

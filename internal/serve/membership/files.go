@@ -14,6 +14,7 @@ import (
 	"github.com/signpost-index/signpost/internal/base/durable"
 	"github.com/signpost-index/signpost/internal/base/secretfile"
 	"github.com/signpost-index/signpost/internal/cluster/poolstate"
+	"github.com/signpost-index/signpost/internal/cluster/protocol"
 	"github.com/signpost-index/signpost/internal/content/backupfile"
 )
 
@@ -136,7 +137,7 @@ func (m *Member) save() error {
 		return nil
 	}
 	d := m.Directory()
-	current := state{Directory: d.entries, Pool: localAddress(m.cfg.Listener), Public: m.cfg.PublicURL, Protocol: savedProtocol()}
+	current := state{Directory: d.entries, Pool: localAddress(m.cfg.Listener), Public: m.cfg.PublicURL, Protocol: protocol.Number}
 	hasChanged := m.saved.Pool != current.Pool || m.saved.Public != current.Public || m.saved.Protocol != current.Protocol
 	if hasChanged || m.saved.Directory.Digest() != d.digest {
 		if err := durable.ReplaceJSON(filepath.Join(m.cfg.Dir, stateFile), current); err != nil {

@@ -31,7 +31,7 @@ func Open(ctx context.Context, cfg Config) (_ *Member, err error) {
 	}
 	m.saved = files.saved
 	m.secret.Store(&files.secret)
-	m.upgrade.setWaiting(files.isMember && cfg.Listener != nil && protocol.Segments && files.saved.Protocol != protocol.Number)
+	m.upgrade.setWaiting(files.isMember && cfg.Listener != nil && files.saved.Protocol != protocol.Number)
 	if cfg.Listener != nil {
 		m.serve(ctx)
 	}

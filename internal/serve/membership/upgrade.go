@@ -18,7 +18,6 @@ import (
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/internal/base/advice"
 	"github.com/signpost-index/signpost/internal/base/wait"
-	"github.com/signpost-index/signpost/internal/cluster/protocol"
 	"github.com/signpost-index/signpost/internal/cluster/upgradegate"
 	"github.com/signpost-index/signpost/internal/network/httpheader"
 )
@@ -69,14 +68,6 @@ func (u *upgradeWait) missing(machines []Machine) (addresses []string) {
 		}
 	}
 	return addresses
-}
-
-// savedProtocol returns the value of state.Protocol.
-func savedProtocol() string {
-	if !protocol.Segments {
-		return ""
-	}
-	return protocol.Number
 }
 
 // awaitUpgrade waits until the other machines have this protocol number, or were removed.

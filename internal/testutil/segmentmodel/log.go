@@ -1,4 +1,4 @@
-// Package segmentmodel is an executable specification of the design in doc/engineers/segments.md, for one publisher.
+// Package segmentmodel is an executable specification of the design in doc/engineers/replication.md, for one publisher.
 //
 // It leaves out timers, bytes and the network's protocol. Each method is one atomic, durable step of one machine, and
 // history_test.go runs those steps in a random order, with faults between them. Nothing is indexed, so it is slow.

@@ -18,21 +18,22 @@ import (
 	"github.com/signpost-index/signpost/internal/testutil/slowtest"
 	"github.com/signpost-index/signpost/store/internal/chains"
 	"github.com/signpost-index/signpost/store/internal/engine"
+	"github.com/signpost-index/signpost/store/internal/open"
 	"github.com/signpost-index/signpost/store/internal/rows"
 	"github.com/signpost-index/signpost/store/internal/state"
 	"github.com/signpost-index/signpost/store/internal/storetest"
 )
 
-func announcedOf(t *testing.T, s *state.State) []rows.Announced {
+func announcedOf(t *testing.T, s *open.Layers) []rows.Announced {
 	t.Helper()
-	all, err := chains.On(s).Announced()
+	all, err := s.Chains.Announced()
 	storetest.Must(t, err)
 	return all
 }
 
-func announce(t *testing.T, s *state.State, a rows.Announced) engine.Seq {
+func announce(t *testing.T, s *open.Layers, a rows.Announced) engine.Seq {
 	t.Helper()
-	seq, err := chains.On(s).SetAnnounced(a)
+	seq, err := s.Chains.SetAnnounced(a)
 	storetest.Must(t, err)
 	return seq
 }
@@ -56,11 +57,11 @@ func TestAnnouncedHeadIsKeptUntilDropped(t *testing.T) {
 		t.Error(diff)
 	}
 	// Neither call has an effect: the first names a different head, and the second an unknown publisher.
-	storetest.Must(t, chains.On(s).DropAnnounced("a", storetest.CID(1)), chains.On(s).DropAnnounced("c", cid.Undef))
+	storetest.Must(t, s.Chains.DropAnnounced("a", storetest.CID(1)), s.Chains.DropAnnounced("c", cid.Undef))
 	if got := announcedOf(t, s); len(got) != 2 {
 		t.Errorf("kept: %v", got)
 	}
-	storetest.Must(t, chains.On(s).DropAnnounced("a", storetest.CID(2)), chains.On(s).DropAnnounced("b", cid.Undef), storetest.Sound(s))
+	storetest.Must(t, s.Chains.DropAnnounced("a", storetest.CID(2)), s.Chains.DropAnnounced("b", cid.Undef), storetest.Sound(s.State))
 	var counted int
 	storetest.Must(t, s.Read(func(tx *state.Tx) error {
 		counted = tx.UnknownAnnounced()
@@ -83,15 +84,15 @@ func TestAnnouncedHeadsAreBounded(t *testing.T) {
 	}
 	storetest.Must(t, s.Close())
 	s = storetest.Open(t, fs)
-	if _, err := chains.On(s).SetAnnounced(rows.Announced{Publisher: "one more", Head: head}); !errors.Is(err, rows.ErrFull) {
+	if _, err := s.Chains.SetAnnounced(rows.Announced{Publisher: "one more", Head: head}); !errors.Is(err, rows.ErrFull) {
 		t.Errorf("one more publisher: %v, want ErrFull", err)
 	}
 	announce(t, s, rows.Announced{Publisher: "publisher-7", Head: storetest.CID(2)})
-	storetest.Must(t, chains.On(s).SetPublisherAddrs("followed", []string{"/ip4/192.0.2.1/tcp/3104/http"}))
+	storetest.Must(t, s.Chains.SetPublisherAddrs("followed", []string{"/ip4/192.0.2.1/tcp/3104/http"}))
 	// The limit does not apply to a publisher that the store already knows.
 	announce(t, s, rows.Announced{Publisher: "followed", Head: head})
-	storetest.Must(t, chains.On(s).DropAnnounced("followed", cid.Undef))
-	storetest.Must(t, chains.On(s).DropAnnounced("publisher-8", cid.Undef))
+	storetest.Must(t, s.Chains.DropAnnounced("followed", cid.Undef))
+	storetest.Must(t, s.Chains.DropAnnounced("publisher-8", cid.Undef))
 	announce(t, s, rows.Announced{Publisher: "one more", Head: head})
 	for name, a := range map[string]rows.Announced{
 		"no publisher":   {Head: head},
@@ -99,7 +100,7 @@ func TestAnnouncedHeadsAreBounded(t *testing.T) {
 		"many addresses": {Publisher: "p", Head: head, Addrs: make([]string, chains.MaxAnnouncedAddrs+1)},
 		"long address":   {Publisher: "p", Head: head, Addrs: []string{strings.Repeat("x", chains.MaxAnnouncedAddrBytes+1)}},
 	} {
-		if _, err := chains.On(s).SetAnnounced(a); !errors.Is(err, rows.ErrInvalid) {
+		if _, err := s.Chains.SetAnnounced(a); !errors.Is(err, rows.ErrInvalid) {
 			t.Errorf("%s: %v, want ErrInvalid", name, err)
 		}
 	}
@@ -139,7 +140,7 @@ func TestAnnouncementsShareASync(t *testing.T) {
 	stored.Add(announces)
 	for i := range announces {
 		durable.Go(func() {
-			seq, err := chains.On(s).SetAnnounced(rows.Announced{Publisher: peer.ID(fmt.Sprint("publisher-", i)), Head: storetest.CID(1)})
+			seq, err := s.Chains.SetAnnounced(rows.Announced{Publisher: peer.ID(fmt.Sprint("publisher-", i)), Head: storetest.CID(1)})
 			s.SyncSoon()
 			stored.Done()
 			if err == nil {
@@ -164,7 +165,7 @@ func TestSyncShortlySyncsTwentyTimesASecondAtMost(t *testing.T) {
 	s := storetest.Open(t, vfs.NewMem())
 	start := time.Now()
 	for range 3 {
-		seq, err := chains.On(s).SetAnnounced(rows.Announced{Publisher: "publisher", Head: storetest.CID(1)})
+		seq, err := s.Chains.SetAnnounced(rows.Announced{Publisher: "publisher", Head: storetest.CID(1)})
 		s.SyncShortly()
 		storetest.Must(t, err, s.WaitDurable(t.Context(), seq))
 	}

@@ -1,9 +1,8 @@
-// Package chains tracks how much of each publisher's chain of advertisements (ads) is applied.
+// Package chains reports how much of each publisher's chain is applied, and keeps what the store knows about reaching the publishers.
 //
-//   - The checkpoint (Progress.Mark) is the newest ad that has been processed along with all older ads (mark.go). An ad is
-//     processed once it has an outcome, such as applied, skipped or rejected. Identifiers call such an ad "done".
-//   - Beyond the checkpoint, the store tracks processed ads, pending ads (pending.go), and chain walks that have not
-//     reached a known ad yet (scans.go).
-//   - Ads that already have an outcome can be reprocessed (pending.go, revisit.go).
-//   - The ledger records the outcome and the position of each ad (ledger.go). The checkpoint is stored separately.
+// It derives a checkpoint, a backlog and the status of each advertisement from the publisher's log (progress.go, ads.go), and passes
+// operators' requests to the reader (requests.go). It stores nothing about a chain that the log does not determine.
+//
+// The positions in its results only say whether the checkpoint has passed an advertisement. Such an advertisement has the position of the
+// checkpoint, and any other a higher one.
 package chains

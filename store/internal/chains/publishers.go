@@ -10,6 +10,18 @@ import (
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
+// Publishers returns all publishers that the store knows, in unspecified order.
+func (c *Store) Publishers() (ids []peer.ID) {
+	c.s.View(func(v state.View) {
+		for id, p := range v.Publishers() {
+			if p.Known {
+				ids = append(ids, id)
+			}
+		}
+	})
+	return ids
+}
+
 // PublisherStates returns the stored polling state of each publisher.
 func (c *Store) PublisherStates() (map[peer.ID]rows.PublisherState, error) {
 	states := make(map[peer.ID]rows.PublisherState)
@@ -21,18 +33,8 @@ func (c *Store) PublisherStates() (map[peer.ID]rows.PublisherState, error) {
 // UpdatePublisherState passes a publisher's polling state to updateFn, and then stores and returns the modified state.
 // If no state is stored yet, updateFn receives the zero state. Updates are serialized, and become durable with the next
 // sync.
-func (c *Store) UpdatePublisherState(publisher peer.ID, change func(*rows.PublisherState)) (st rows.PublisherState, err error) {
-	err = c.s.Change("update state of", publisher, func(t *state.Tx) error {
-		if st, _, err = engine.Get[rows.PublisherState](t.Batch, publisher); err != nil {
-			return err
-		}
-		change(&st)
-		if err := rows.CheckAddrs(st.Addrs); err != nil {
-			return err
-		}
-		return t.Put(publisher, &st)
-	})
-	return st, err
+func (c *Store) UpdatePublisherState(publisher peer.ID, change func(*rows.PublisherState)) (rows.PublisherState, error) {
+	return c.s.UpdatePublisherState(publisher, change)
 }
 
 // PublisherError returns the last error that SetError stored for a publisher.

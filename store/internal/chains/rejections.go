@@ -3,102 +3,54 @@ package chains
 import (
 	"context"
 	"errors"
+	"maps"
+	"slices"
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
-	"github.com/signpost-index/signpost/store/internal/engine"
+	"github.com/signpost-index/signpost/internal/content/facts"
+	"github.com/signpost-index/signpost/store/internal/factlog"
 	"github.com/signpost-index/signpost/store/internal/rows"
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// PutLedger writes a ledger entry of the publisher pub, and keeps State.Rejections current. The parameter prior must be the entry that
-// the new one replaces, as returned by LedgerAt.
-func PutLedger(t *state.Tx, key []byte, pub peer.ID, entry, prior rows.Ledger) error {
-	if prior.Verdict == rows.Rejected {
-		by, err := t.State.Peers.Name(t.Batch, prior.Publisher)
-		if err != nil {
+// maxCounted limits the rejections of one publisher whose reasons are read. The others count with the reason of the last of these.
+const maxCounted = 4096
+
+func (c *Store) countRejections(ctx context.Context) error {
+	var publishers []peer.ID
+	c.s.BetweenTransactions(func() { publishers = slices.Collect(maps.Keys(c.recount)) })
+	for _, publisher := range publishers {
+		err := c.s.Read(func(t *state.Tx) error {
+			delete(c.recount, publisher)
+			return c.reader.Logs.ViewIn(t, publisher, func(logTx *factlog.Tx) {
+				c.s.Rejections.Replace(publisher, reasonsOf(logTx))
+			})
+		})
+		if err := errors.Join(err, ctx.Err()); err != nil {
 			return err
 		}
-		countOnCommit(t, by, key, prior.Reason, -1)
+		c.s.ChangeLog.Note(publisher)
 	}
-	if entry.Verdict == rows.Rejected {
-		countOnCommit(t, pub, key, entry.Reason, 1)
+	if !c.s.Rejections.Complete() {
+		c.s.Rejections.SetComplete()
+		c.s.ChangeLog.NoteAll()
 	}
-	if entry.Verdict == rows.Applied && prior.Verdict != rows.Applied {
-		dropBranchName(t, pub, entry.Pos)
-		noteStored(t, pub, entry.Pos)
-	}
-	if entry.Verdict != rows.Pending && entry.Verdict != rows.SkippedFrozen && t.Publisher(pub).OnlySkipped {
-		t.ChangePublisher(pub).OnlySkipped = false
-	}
-	return t.Set(key, rows.Encode(&entry))
+	return nil
 }
 
-func countOnCommit(t *state.Tx, pub peer.ID, key []byte, reason string, delta int) {
-	tally, epoch := &t.State.Rejections, uint64(t.Progress(pub).Epoch)
-	t.Peers = append(t.Peers, pub)
-	t.After(func() {
-		tally.Add(pub, epoch, reason, delta)
-		tally.AddKey(pub, epoch, key[1:], reason, delta)
-	})
-}
-
-// maxCountedAtLoad limits the ledger entries that are read while the store opens.
-const maxCountedAtLoad = 10_000
-
-// LoadRejections rebuilds State.Rejections from the file that SaveRejections has written, or else from the ledger if the ledger is
-// small. No transaction may be running.
-func LoadRejections(s *state.State) {
-	if restoreRejections(s) {
-		return
-	}
-	s.Rejections.Reset()
-	_ = countRejections(context.Background(), s, s.Rows, maxCountedAtLoad) // CountRejections retries, and reports errors
-}
-
-// CountRejections is the background task that rebuilds State.Rejections if LoadRejections has not. It counts the rejected ads in a
-// snapshot of the ledger. Concurrent transactions update the counts for the changes that follow the snapshot.
-func CountRejections(ctx context.Context, s *state.State) error {
-	if s.Rejections.Complete() {
-		return nil
-	}
-	var snapshot *engine.Snapshot
-	err := s.Transact(func() error {
-		s.Rejections.Reset()
-		snapshot = s.Rows.NewSnapshot()
-		return nil
-	})
-	if err != nil {
-		return err
-	}
-	return errors.Join(countRejections(ctx, s, snapshot, -1), snapshot.Close())
-}
-
-// countRejections adds the ledger in r to State.Rejections. It gives up after limit rows, unless limit is negative.
-func countRejections(ctx context.Context, s *state.State, r engine.Reader, limit int64) error {
-	err := engine.ScanPrefix(r, []byte{rows.PrefixLedger}, func(key, value []byte) error {
-		if limit == 0 {
-			return engine.ErrStop
+// reasonsOf counts a log's rejected advertisements by their reasons.
+func reasonsOf(t *factlog.Tx) map[string]int {
+	reasons, last := make(map[string]int), ""
+	ads := t.Queue(rows.Refused, factlog.Page{NewestFirst: true, Limit: maxCounted})
+	for _, a := range ads {
+		if a.Waiver != nil && a.Waiver.Outcome == facts.Rejected {
+			last = a.Waiver.Reason
+			reasons[last]++
 		}
-		limit--
-		entry, err := rows.Decode[rows.Ledger](value)
-		if err != nil || entry.Verdict != rows.Rejected {
-			// A malformed row is skipped here, because the consistency check of the store reports it.
-			return ctx.Err()
-		}
-		publisher, err := s.Peers.Name(r, entry.Publisher)
-		if err != nil {
-			return err
-		}
-		if epoch := s.Known(publisher).Progress.Epoch; entry.Pos > epoch {
-			s.Rejections.Add(publisher, uint64(epoch), entry.Reason, 1)
-			s.Rejections.AddKey(publisher, uint64(epoch), key[1:], entry.Reason, 1)
-		}
-		return ctx.Err()
-	})
-	if err == nil && limit != 0 {
-		s.Rejections.SetComplete()
-		s.ChangeLog.NoteAll()
 	}
-	return err
+	if rest := int(t.Head.Queued[rows.Refused]) - len(ads); rest > 0 {
+		reasons[last] += rest
+	}
+	return reasons
 }

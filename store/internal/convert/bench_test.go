@@ -11,27 +11,39 @@ import (
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
+	"github.com/signpost-index/signpost/internal/content/facts"
 	"github.com/signpost-index/signpost/store/internal/convert"
 	"github.com/signpost-index/signpost/store/internal/engine"
 	"github.com/signpost-index/signpost/store/internal/records"
 	"github.com/signpost-index/signpost/store/internal/storetest"
 )
 
+func benchPublisher(n int) peer.ID { return peer.ID(fmt.Sprintf("%038d", n)) }
+
+// writeOldStore writes a compacted old store with b.N postings, in records of the given size. It returns the number of those.
+func writeOldStore(b *testing.B, cfg engine.Config, publishers int, size uint64) (items int) {
+	w := &world{t: b}
+	w.openOld(cfg)
+	for i := range publishers {
+		w.newChain(benchPublisher(i), benchPublisher(i))
+	}
+	for first := uint64(0); first < uint64(b.N); first += size {
+		c := w.chains[items%publishers]
+		a := c.publish(facts.Addition, string(storetest.MH(first|1<<62)))
+		a.mhs, c.ads = storetest.MHs(first, min(size, uint64(b.N)-first)), []*ad{a}
+		c.scan(a)
+		c.apply(a)
+		items++
+	}
+	w.must(records.On(w.s).Compact(b.Context()), w.s.EmptyLog(b.Context()), w.s.Close())
+	return items
+}
+
 // BenchmarkConvert converts a store on disk in which each of b.N advertisements has its own record, with one multihash. It reports the
 // sizes of the directory in bytes for each advertisement. Run it with -benchtime 1000000x.
 func BenchmarkConvert(b *testing.B) {
 	cfg := engine.Config{Dir: b.TempDir(), ReserveBytes: -1}
-	old := storetest.OpenWith(b, cfg)
-	var chains []*storetest.Chain
-	for i := range 100 {
-		id := peer.ID(fmt.Sprintf("%038d", i))
-		chains = append(chains, storetest.NewChain(id, id))
-	}
-	for i := range uint64(b.N) {
-		ad := chains[i%uint64(len(chains))].Next(string(storetest.MH(i|1<<62)), "metadata")
-		storetest.Write(b, old, ad, storetest.Content, storetest.MH(i))
-	}
-	storetest.Must(b, records.On(old).Compact(b.Context()), old.EmptyLog(b.Context()), old.Close())
+	writeOldStore(b, cfg, 100, 1)
 	runtime.GC()
 
 	before := directoryBytes(cfg.Dir)
@@ -83,14 +95,7 @@ func BenchmarkScan(b *testing.B) {
 	for _, size := range []uint64{100, 10_000} {
 		b.Run(fmt.Sprint(size), func(b *testing.B) {
 			cfg := engine.Config{Dir: b.TempDir(), ReserveBytes: -1, PoolMember: true}
-			old, chain := storetest.OpenWith(b, cfg), storetest.NewChain("publisher", "provider")
-			items := 0
-			for first := uint64(0); first < uint64(b.N); first += size {
-				mhs := storetest.MHs(first, min(size, uint64(b.N)-first))
-				storetest.Write(b, old, chain.Next(fmt.Sprint(first), "metadata"), storetest.Content, mhs...)
-				items++
-			}
-			storetest.Must(b, records.On(old).Compact(b.Context()), old.EmptyLog(b.Context()), old.Close())
+			items := writeOldStore(b, cfg, 1, size)
 			_, reader := storetest.OpenReader(b, cfg)
 			member := convert.NewStore(reader.Logs)
 
@@ -98,7 +103,7 @@ func BenchmarkScan(b *testing.B) {
 			storetest.Must(b, member.Scan(b.Context()))
 			b.StopTimer()
 			start := time.Now()
-			storetest.Must(b, convert.Name(b.Context(), chain.Publisher, []convert.Member{member}))
+			storetest.Must(b, convert.Name(b.Context(), benchPublisher(0), []convert.Member{member}))
 			b.ReportMetric(float64(time.Since(start).Nanoseconds())/float64(items), "naming-ns/item")
 		})
 	}

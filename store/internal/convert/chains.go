@@ -1,22 +1,14 @@
 package convert
 
 import (
-	"context"
 	"errors"
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/internal/content/facts"
-	"github.com/signpost-index/signpost/internal/content/rejected"
 	"github.com/signpost-index/signpost/store/internal/factlog"
-	"github.com/signpost-index/signpost/store/internal/reconcile"
 	"github.com/signpost-index/signpost/store/internal/rows"
 )
-
-func (t *step) deleteCursor(k, _ []byte) error {
-	t.CursorDeleted()
-	return t.Delete(k)
-}
 
 // convertChain gives a publisher's log its checkpoint, and clears the old progress. The reader derives that row from the log.
 func (t *step) convertChain(k, _ []byte) error {
@@ -36,32 +28,43 @@ func (t *step) convertChain(k, _ []byte) error {
 			Height: at.Height, InheritedHeight: plan.FloorHeight, IsPartial: plan.IsPartial,
 		}
 	})
-	if err := t.SetRequests(publisher, rows.Requests{}); err != nil {
-		return err
-	}
-	if old := t.Publisher(publisher).Assignment; t.c.isPoolMember() && old.Role == rows.RoleHolder {
-		// The store has a log, which the other members need. The planner makes it a holder again if the log has enough other owners.
-		owner := rows.Assignment{Publisher: publisher, Role: rows.RoleOwner, Time: old.Time}
-		if err := t.Assign(owner.WithRange(rows.Range{}, 0)); err != nil {
-			return err
-		}
-	}
 	if t.Publisher(publisher).Known {
-		p := t.ChangePublisher(publisher)
 		// The fields that stay describe the publisher's content, its last release, and how far a frozen store has skipped.
+		p := t.ChangePublisher(publisher)
 		old := p.Progress
-		p.Progress, p.Runs = rows.Progress{
+		if p.IsReleased() {
+			old.Multihashes = 0 // see addItem
+		}
+		p.Progress = rows.Progress{
 			Multihashes: old.Multihashes, Epoch: old.Epoch, LastPeerAtRelease: old.LastPeerAtRelease,
 			Mark: old.Mark, MarkTime: old.MarkTime, Height: old.Height,
-		}, nil
+		}
 	}
-	return nil
+	return t.convertRole(t.Publisher(publisher).Assignment)
+}
+
+// convertRole deletes the ranges of an assignment.
+func (t *step) convertRole(a rows.Assignment) error {
+	hasRanges, _, err := a.Old.Summary()
+	if err != nil || a.Role == 0 {
+		return err
+	}
+	a.Old = rows.OldRanges{}
+	switch {
+	case a.Role != rows.RoleHolder:
+	case t.c.isPoolMember():
+		// The store has a log, which the other members need. The planner makes it a holder again if the log has enough other owners.
+		a = rows.Assignment{Publisher: a.Publisher, Role: rows.RoleOwner, Time: a.Time}
+	case !hasRanges && a.Continued == "":
+		a.Stop = rows.Stand{} // the advertisements up to there may be on no indexer, so nobody may continue from it
+	}
+	return t.Assign(a)
 }
 
 // chainPrefixes lists the kinds of row about the old chains that no phase deletes one by one.
 var chainPrefixes = []byte{
 	rows.PrefixLedger, rows.PrefixAbove, rows.PrefixPending, rows.PrefixAgain, rows.PrefixScan, rows.PrefixTombstone, rows.PrefixLeans,
-	rows.PrefixPassedRemoval,
+	rows.PrefixPassedRemoval, rows.PrefixCursor, rows.PrefixRequests, rows.PrefixRuns,
 }
 
 func (t *step) deleteChainRows() (err error) {
@@ -105,16 +108,8 @@ func (c *converter) resumeRequestsOf(publisher peer.ID, plan rows.ChainPlan) err
 			return err
 		}
 	}
-	for _, ad := range plan.Retry {
-		var err error
-		if ad == rejected.ByPolicy {
-			_, err = c.reader.Readmit(context.Background(), publisher, rejected.ConcernsPolicy)
-		} else {
-			err = c.reader.Requeue(publisher, ad)
-		}
-		if err != nil && !errors.Is(err, reconcile.ErrNotWaived) {
-			return err
-		}
+	if err := c.reader.RequeueAll(publisher, plan.Retry); err != nil {
+		return err
 	}
 	_, err := c.reader.Reconcile(publisher)
 	return err

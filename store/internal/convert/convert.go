@@ -51,7 +51,6 @@ var phases = [...]phase{
 	rows.ConvertProviders:   {"providers", string(rows.PrefixProvider), (*step).convertProvider, nil},
 	rows.ConvertExtensions:  {"extended providers", string(rows.PrefixExtended), (*step).convertExtension, nil},
 	rows.ConvertLedger:      {"advertisements", string(rows.PrefixLedger), (*step).convertLedgerRow, nil},
-	rows.DeleteCursors:      {"cursors", string(rows.PrefixCursor), (*step).deleteCursor, nil},
 	rows.ConvertChains:      {"chains", rows.PrefixChainPlan, (*step).convertChain, (*step).deleteChainRows},
 }
 
@@ -142,7 +141,7 @@ func (c *converter) convertRows(ctx context.Context, started bool) error {
 		}
 		c.report()
 	}
-	if c.s.HasRoomToCompact() { // the compactions of reclaim passes leave out the ledger
+	if c.s.HasRoomToCompact() { // the ledger is the largest part of the replaced rows
 		if err := c.s.EmptyLog(ctx); err != nil {
 			return err
 		}
@@ -168,16 +167,10 @@ func (c *converter) start(ctx context.Context) error {
 	}
 	c.progress = rows.Conversion{LastWrite: found.lastWrite, Salt: rand.Uint64()}
 	if c.s.Config.PoolMember {
-		c.progress.Ledger = newLedgerID(c.s.Config.PoolRank, c.s.Config.PoolSize)
+		c.progress.Ledger = rows.NewLedgerID()
 	}
 	_, err = c.s.Update(func(t *state.Tx) error { return saveProgress(t, c.progress) })
 	return err
-}
-
-// newLedgerID returns a random ID whose remainder is a member's rank. The random part separates it from the IDs of late stores.
-func newLedgerID(rank, members int) rows.LedgerID {
-	size := rows.LedgerID(min(max(members, 1), int(rows.MaxLedgerID)))
-	return 1 + rand.N(rows.MaxLedgerID/size)*size + rows.LedgerID(rank)%size
 }
 
 func (c *converter) isPoolMember() bool { return c.progress.Ledger != 0 }

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"log/slog"
+	"slices"
 	"testing"
 	"time"
 
@@ -11,8 +12,9 @@ import (
 	"github.com/ipfs/go-cid"
 
 	"github.com/signpost-index/signpost/internal/content/facts"
-	"github.com/signpost-index/signpost/store/internal/chains"
+	"github.com/signpost-index/signpost/store/internal/convert"
 	"github.com/signpost-index/signpost/store/internal/engine"
+	"github.com/signpost-index/signpost/store/internal/integrity"
 	"github.com/signpost-index/signpost/store/internal/open"
 	"github.com/signpost-index/signpost/store/internal/records"
 	"github.com/signpost-index/signpost/store/internal/rows"
@@ -39,12 +41,12 @@ func TestNewStoreIsNotConverted(t *testing.T) {
 	}
 }
 
-func TestOldLayersRefuseConvertedStore(t *testing.T) {
+func TestImportRefusesConvertedStore(t *testing.T) {
 	w, c := newSingleChain(t)
 	c.ingest(facts.Addition, "x")
 	w.convert()
 	w.must(w.s.Close())
-	if _, err := open.Store(storetest.Config(w.fs)); !errors.Is(err, engine.ErrNewerFormat) {
+	if _, err := convert.OpenImport(storetest.Config(w.fs)); !errors.Is(err, engine.ErrNewerFormat) {
 		t.Fatalf("got %v, want ErrNewerFormat", err)
 	}
 	w.open(w.fs)
@@ -62,13 +64,14 @@ func TestFullDiskKeepsOldFormat(t *testing.T) {
 	w, c := newSingleChain(t)
 	c.ingest(facts.Addition, "x")
 	w.must(w.s.Close())
-	if _, _, err := open.Segments(storetest.Config(fullDisk{w.fs})); !errors.Is(err, engine.ErrNoSpace) {
+	if _, err := open.Store(storetest.Config(fullDisk{w.fs})); !errors.Is(err, engine.ErrNoSpace) {
 		t.Fatalf("got %v, want ErrNoSpace", err)
 	}
-	w.s = storetest.Open(t, w.fs)
+	w.openOld(storetest.Config(w.fs))
+	w.requireFound(c.head(), true)
 	c.ingest(facts.Addition, "y")
-	c.check()
 	w.convert()
+	c.check()
 }
 
 func TestCompleteChainIsNotReadAgain(t *testing.T) {
@@ -77,7 +80,7 @@ func TestCompleteChainIsNotReadAgain(t *testing.T) {
 	c.ingest(facts.Removal, "x")
 	c.ingest(facts.Addition, "x")
 	w.convert()
-	if got := w.reader.Logs.Head(c.publisher).Reading; got.NeedsHead || got.Checkpoint != c.head().Ad.Ad || got.Height != 3 {
+	if got := w.reader.Logs.Head(c.publisher).Reading; got.NeedsHead || got.Checkpoint != c.head().Ad || got.Height != 3 {
 		t.Fatalf("got %+v, want a checkpoint at the head, at the height 3", got)
 	}
 	c.publish(facts.Removal, "x")
@@ -99,8 +102,8 @@ func TestFrozenStoreReportsOnlyStoredContent(t *testing.T) {
 	w.convert()
 	requireCheckpoint := func(when string) {
 		t.Helper()
-		if got := w.reader.Logs.Head(c.publisher).Reading; got.Checkpoint != last.Ad.Ad || got.Height != 1 || !w.s.Frozen.Load() {
-			t.Fatalf("%s: got %+v, want a frozen store with the checkpoint %s", when, got, last.Ad.Ad)
+		if got := w.reader.Logs.Head(c.publisher).Reading; got.Checkpoint != last.Ad || got.Height != 1 || !w.s.Frozen.Load() {
+			t.Fatalf("%s: got %+v, want a frozen store with the checkpoint %s", when, got, last.Ad)
 		}
 	}
 	requireCheckpoint("after the conversion")
@@ -240,7 +243,7 @@ func TestExcludedAdvertisementsStayExcluded(t *testing.T) {
 	w, c := newSingleChain(t)
 	ads := []*ad{c.publish(facts.Addition, "x"), c.publish(facts.Addition, "y")}
 	c.scan(ads...)
-	w.must(chains.On(w.s).SetMark(c.publisher, ads[1].AdRef))
+	c.setMark(ads[1])
 	w.convert()
 	c.publish(facts.Addition, "z")
 	c.sync()
@@ -257,11 +260,11 @@ func TestOperatorRequestsSurvive(t *testing.T) {
 		c.scan(rejected)
 		c.reject(rejected)
 		c.ingest(facts.Addition, "z")
-		request := rows.Revisit{Ads: []cid.Cid{rejected.Ad.Ad}}
+		request := rows.Requests{Ads: []cid.Cid{rejected.Ad}}
 		if isResync {
-			request = rows.Revisit{All: true}
+			request = rows.Requests{All: true}
 		}
-		w.must(chains.On(w.s).AddRevisit(c.publisher, request))
+		c.request(request)
 		w.convert()
 		c.sync()
 		w.requireFound(rejected, true)
@@ -299,10 +302,8 @@ func TestImport(t *testing.T) {
 		},
 		"during a resync": func(c *chain) {
 			c.importAll(true)
-			c.w.must(chains.On(c.w.s).AddRevisit(c.publisher, rows.Revisit{All: true}))
-			for _, a := range c.ads {
-				c.w.must(chains.On(c.w.s).AddAgain(c.publisher, []rows.AdRef{a.AdRef}, true))
-			}
+			c.request(rows.Requests{All: true})
+			c.queue(c.ads...)
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -327,4 +328,38 @@ func TestImport(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestContentOfAReleasedPublisherIsDropped(t *testing.T) {
+	w, released := newSingleChain(t)
+	other := w.newChain("other", released.provider)
+	gone, kept := released.ingest(facts.Addition, "x"), other.ingest(facts.Addition, "y")
+	released.release()
+	w.must(w.s.Close())
+	w.open(w.fs)
+	w.requireFound(gone, false)
+	w.requireFound(kept, true)
+	if stored := w.s.CurrentCounts().Postings; stored != uint64(len(kept.mhs)) {
+		t.Errorf("the store has %d postings, want %d", stored, len(kept.mhs))
+	}
+	released.sync()
+	released.check()
+}
+
+func TestDamagedOldRowIsRepaired(t *testing.T) {
+	w, c := newSingleChain(t)
+	c.assign(rows.RoleOwner)
+	a := c.ingest(facts.Addition, "x")
+	w.change(func(t oldTx) { check(t.Set(t.State.KeySecret.LedgerKey(a.Ad), []byte{0xff})) })
+	w.must(w.s.Close())
+	if _, err := open.Store(storetest.Config(w.fs)); !errors.Is(err, rows.ErrCorrupt) {
+		t.Fatalf("got %v, want ErrCorrupt", err)
+	}
+	q, err := integrity.Quarantine(t.Context(), storetest.Config(w.fs), "quarantine")
+	if err != nil || !q.Anew || !slices.Contains(q.Publishers, c.publisher) {
+		t.Fatalf("got %+v, %v; want a new store that reads the chain again", q, err)
+	}
+	w.open(w.fs)
+	c.sync()
+	w.requireFound(a, true)
 }

@@ -1,14 +1,16 @@
-// Package convert migrates a store, or a pool, from formats 8 to 10 to the format with segments. No other code of that format reads the
-// old rows. Package internal/testutil/segmentmodel specifies the rules, and reconcile/migrated.go applies those that concern later walks.
+// Package convert migrates a store, or a pool, from formats 8 to 10 to the current one. No other code reads the rows that only those
+// formats have. Package internal/testutil/segmentmodel specifies the rules, and reconcile/migrated.go applies those that concern later
+// walks. An import writes format 10 (import.go, loader.go), because only its first start shows whether the store is a member of a pool.
 //
 // # Guarantees
 //
 //  1. The conversion needs no publisher, rewrites no postings, and works while the store is frozen.
 //  2. Lookups return the same afterwards, except that the postings of an uncommitted advertisement disappear if they have their own
-//     record ID. That advertisement stays pending.
+//     record ID. That advertisement stays pending. The content of a released publisher disappears too, which the old store had yet to
+//     delete.
 //  3. Each transaction converts a bounded number of rows and stores where the next one continues, so a crash loses only recent work.
 //  4. Memory use depends on the number of publishers, but not on the number of records or advertisements.
-//  5. A store does not open until it is completely converted. If the disk lacks the room for that, the store keeps the released format.
+//  5. A store does not open until it is completely converted. If the disk lacks the room for that, the store keeps format 10.
 //
 // # Phases
 //
@@ -20,13 +22,12 @@
 //	ConvertProviders    g → Registered entries                                                                        registry.go
 //	ConvertExtensions   x → Extended entries; tombstones are deleted
 //	ConvertLedger       l → Inherited entries                                                                         ledger.go
-//	DeleteCursors       h is deleted                                                                                  chains.go
-//	ConvertChains       plans → rows.Reading; m is cleared, and the other rows about the old chains are deleted
+//	ConvertChains       plans → rows.Reading; m is cleared, and the other rows about the old chains are deleted          chains.go
 //	ResumeRequests      an operator's unfinished resync or requeue is requested again; the plans are deleted
 //
-// The rows of relayed records, roles, publishers' addresses and liveness, announces, registrations, the policy and the freeze stay as they
-// are. The outcomes of imported advertisements go to a log of the pseudo publisher rows.Imported. Relayed records become migrated items
-// when a pool adopts them (relayed.go).
+// Roles lose their ranges. The rows of relayed records, publishers' addresses and liveness, announces, registrations, the policy and the
+// freeze stay as they are. The outcomes of imported advertisements go to a log of the pseudo publisher rows.Imported. Relayed records
+// become migrated items when a pool adopts them (relayed.go).
 //
 // # A pool
 //
@@ -51,9 +52,9 @@
 // Each member's ledger stays in segments of its own, and its positions carry a random rows.LedgerID, so that those of different stores
 // are never compared. An item has the position that it had at the member with the highest checkpoint. Walks end only where all ledgers
 // have their floor, so the reader applies the removals and updates that a member had missed. Until then, a context has the metadata of
-// the member with the highest checkpoint. A member deletes its ledger if it has given
-// no item its position and another member has the same progress, so equal replicas leave one ledger and need no walk. If a ledger arrives
-// after the chain has been read, the owner that receives it makes the reader read the whole chain again.
+// the member with the highest checkpoint. A member deletes its ledger if it has given no item its position and another member has the same
+// progress, so equal replicas leave one ledger and need no walk. If a ledger arrives after the chain has been read, the owner that receives
+// it makes the reader read the whole chain again.
 //
 // Guarantees 1 to 3 hold for these steps too. Scan reads the postings once, needs about 20 bytes of memory for each item, and saves its
 // progress whenever it has read 1,024 postings for each. A repeated call of Name reads the lists again, but writes only what is missing.

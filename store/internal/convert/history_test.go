@@ -17,7 +17,6 @@ import (
 
 	"github.com/signpost-index/signpost/internal/content/facts"
 	"github.com/signpost-index/signpost/internal/testutil/seedtest"
-	"github.com/signpost-index/signpost/store/internal/chains"
 	"github.com/signpost-index/signpost/store/internal/engine"
 	"github.com/signpost-index/signpost/store/internal/open"
 	"github.com/signpost-index/signpost/store/internal/rows"
@@ -113,11 +112,7 @@ func (c *chain) reprocessSomeSkipped(rng *rand.Rand) {
 		_, isLive := c.metadataOf(a)
 		return !isLive
 	})
-	var refs []rows.AdRef
-	for _, a := range skipped {
-		refs = append(refs, a.AdRef)
-	}
-	c.w.must(chains.On(c.w.s).AddAgain(c.publisher, refs, true))
+	c.queue(skipped...)
 	c.apply(skipped[:rng.IntN(len(skipped)+1)]...)
 }
 
@@ -128,7 +123,7 @@ func (w *world) complete() {
 		for _, c := range w.chains {
 			c.sync()
 		}
-		w.thaw()
+		w.must(w.roles.Unfreeze())
 	}
 	for _, c := range w.chains {
 		done := append(c.withVerdict(rows.Applied), c.withVerdict(rows.Rejected)...)
@@ -297,10 +292,10 @@ func TestDiskFailureAtAnyPoint(t *testing.T) {
 			return nil
 		})))
 		cfg.LogBytes, cfg.HealMin, cfg.HealMax = 2<<10, time.Microsecond, time.Millisecond
-		s, _, err := open.Segments(cfg)
+		s, err := open.Store(cfg)
 		switch {
 		case err == nil:
-			if w.s = s; s.Sync() == nil { // otherwise it is recovering from a later failure
+			if w.s = s.State; s.Sync() == nil { // otherwise it is recovering from a later failure
 				requireSame(t, w.answers(), want)
 			}
 			_ = s.Close() // the disk may have failed since

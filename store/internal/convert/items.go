@@ -68,11 +68,12 @@ func (t *step) convertRecord(k, v []byte) error {
 }
 
 // addItem makes a generation an item, which in a pool gets its name later, and reports whether it has. It does not if lookups ignore the
-// generation, because its record has no metadata, or if it has only the postings of an unfinished advertisement.
+// generation, because its record has no metadata, or if it has only the postings of an unfinished advertisement. Nor does it if
+// the old store has released the publisher, and had yet to delete its content.
 func (t *step) addItem(rec rows.Record, gen rows.Generation) (bool, error) {
 	provider, providerErr := t.peerOf(rec.Provider)
 	publisher, err := t.peerOf(gen.Publisher)
-	if err := errors.Join(providerErr, err); err != nil || !rec.Held() {
+	if err := errors.Join(providerErr, err); err != nil || !rec.Held() || t.Publisher(publisher).IsReleased() {
 		return false, err
 	}
 	if uncommitted, err := t.isUncommitted(publisher, gen); err != nil || uncommitted {
@@ -111,7 +112,7 @@ func (t *step) isUncommitted(publisher peer.ID, gen rows.Generation) (bool, erro
 	if gen.Postings > 0 {
 		return false, nil
 	}
-	if t.Progress(publisher).Passed(gen.First) {
+	if isPassed(t.Progress(publisher), gen.First) {
 		return t.Has(rows.PeerPosKey(rows.PrefixAgain, publisher, gen.First))
 	}
 	isDone, err := t.Has(rows.PeerPosKey(rows.PrefixAbove, publisher, gen.First))

@@ -59,27 +59,30 @@ func (t *step) outcomeOf(publisher peer.ID, id facts.AdID, w rows.Ledger) (facts
 	if outcome == facts.Applied || outcome == facts.Superseded || w.Verdict == rows.SkippedFrozen {
 		return outcome, nil
 	}
-	isListed := func(prefix byte) (bool, error) {
-		if *progress.Count(prefix) == 0 {
+	isListed := func(prefix byte, listed uint64) (bool, error) {
+		if listed == 0 {
 			return false, nil
 		}
-		row, _, err := engine.GetRow(t.Batch, rows.PeerPosKey(prefix, publisher, w.Pos), rows.Decode[rows.PendingAd])
+		row, _, err := engine.GetRow(t.Batch, rows.PeerPosKey(prefix, publisher, w.Pos), rows.Decode[rows.ListedAd])
 		return adID(t.State, row.Ad) == id, err
 	}
-	if isQueued, err := isListed(rows.PrefixAgain); err != nil || isQueued {
+	if isQueued, err := isListed(rows.PrefixAgain, progress.Again); err != nil || isQueued {
 		return facts.Pending, err
 	}
 	if outcome != facts.Pending {
 		return outcome, nil
 	}
-	if progress.Passed(w.Pos) {
+	if isPassed(progress, w.Pos) {
 		return facts.Excluded, nil
 	}
-	if isDone, err := isListed(rows.PrefixAbove); err != nil || isDone {
+	if isDone, err := isListed(rows.PrefixAbove, progress.Above); err != nil || isDone {
 		return facts.Excluded, err
 	}
 	return facts.Pending, nil
 }
+
+// isPassed reports whether a position is at or below the old store's checkpoint, or precedes a reset of its progress.
+func isPassed(w rows.Progress, pos rows.Position) bool { return pos <= max(w.Mark.Pos, w.Epoch) }
 
 func idOfLedgerKey(key []byte) facts.AdID { return facts.AdID(key[1 : 1+facts.HashBytes]) }
 

@@ -10,7 +10,6 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/store/internal/engine"
-	"github.com/signpost-index/signpost/store/internal/exchange"
 	"github.com/signpost-index/signpost/store/internal/rows"
 	"github.com/signpost-index/signpost/store/internal/state"
 )
@@ -18,7 +17,11 @@ import (
 // oldChain is what the old rows say about a publisher's chain.
 type oldChain struct {
 	*state.Publisher
-	isFrozen bool
+	requests rows.Requests
+	runs     rows.Runs
+	// lacksContent is true if the store has left some of the content of its ranges to a previous owner.
+	lacksContent bool
+	isFrozen     bool
 	// leans is true if some of the chain's content is stored only for another publisher that serves the same advertisements.
 	leans bool
 
@@ -30,7 +33,10 @@ type oldChain struct {
 
 // checkpoint returns the newest advertisement up to which the store has the content. The stored checkpoint also passes skipped content.
 func (o oldChain) checkpoint() rows.Stand {
-	at := rows.StandOf(o.Progress, o.Requests)
+	at := o.Progress.Stand()
+	if o.requests.Skipped && o.requests.Floor.Pos < at.Pos {
+		at = o.requests.Floor
+	}
 	if o.isFrozen && o.Info.Frozen.Pos < at.Pos {
 		at = o.Info.Frozen
 	}
@@ -45,27 +51,27 @@ func (o oldChain) plan() rows.ChainPlan {
 	at := o.checkpoint()
 	p := rows.ChainPlan{
 		Checkpoint: at, Floor: at.Pos, FloorHeight: at.Height, Newest: cmp.Or(o.newest.Ad, o.Progress.Mark.Ad),
-		Resync: o.Requests.IsRepairing(), Retry: o.Requests.Ads,
+		Resync: o.requests.All && (o.requests.Missed || !o.requests.Lost), Retry: o.requests.Ads,
 	}
 	if at.Ad.Defined() {
-		p.CheckpointTime, p.IsPartial = o.Progress.MarkTime, o.Runs.At(at.Pos).Height == 0
+		p.CheckpointTime, p.IsPartial = o.Progress.MarkTime, o.runs.HeightAt(at.Pos) == 0
 	}
 	readAgainAbove := func(pos rows.Position) {
 		if pos < p.Floor {
-			p.Floor, p.FloorHeight = pos, o.Runs.At(pos).Height
+			p.Floor, p.FloorHeight = pos, o.runs.HeightAt(pos)
 		}
 	}
 	readAgainFrom := func(pos rows.Position) {
 		if pos != 0 && pos <= p.Floor {
-			p.Floor, p.FloorHeight = pos-1, max(o.Runs.At(pos).Height, 1)-1
+			p.Floor, p.FloorHeight = pos-1, max(o.runs.HeightAt(pos), 1)-1
 		}
 	}
 	readAgainFrom(o.oldestSkip)
 	readAgainFrom(o.oldestQueued)
-	if o.Requests.Follow != nil {
-		readAgainAbove(o.Requests.Follow.Until.Pos)
+	if o.requests.Follow {
+		readAgainAbove(o.requests.Until.Pos)
 	}
-	if o.Requests.Fill != nil || len(o.Assignment.Lacks) > 0 {
+	if o.requests.Fill || o.lacksContent {
 		readAgainAbove(0)
 	}
 	if o.leans { // a log must have items of its own, because they would otherwise expire with the other publisher
@@ -92,7 +98,7 @@ func (c *converter) survey() (*survey, error) {
 			found.lastWrite = later(found.lastWrite, p.Progress.MarkTime)
 		}
 	})
-	err := errors.Join(c.surveyLedger(found), c.surveyLeaning(found.chains))
+	err := errors.Join(c.surveyChains(found.chains), c.surveyLedger(found), c.surveyLeaning(found.chains))
 	if now := time.Now(); found.lastWrite.Before(earliestWrite) || found.lastWrite.After(now) {
 		found.lastWrite = now
 	}
@@ -129,6 +135,33 @@ func later(a, b time.Time) time.Time {
 	return a
 }
 
+// surveyChains reads the rows that each publisher has at most once.
+func (c *converter) surveyChains(chains map[peer.ID]*oldChain) (err error) {
+	for _, chain := range chains {
+		if _, chain.lacksContent, err = chain.Assignment.Old.Summary(); err != nil {
+			return err
+		}
+	}
+	of := func(publisher peer.ID) *oldChain {
+		if chains[publisher] == nil {
+			chains[publisher] = &oldChain{Publisher: c.s.Known(publisher)}
+		}
+		return chains[publisher]
+	}
+	return errors.Join(
+		engine.Each(c.s.Rows, func(publisher peer.ID, w rows.Requests) error {
+			of(publisher).requests = w
+			return nil
+		}),
+		engine.Each(c.s.Rows, func(publisher peer.ID, w rows.Runs) error {
+			of(publisher).runs = w
+			return nil
+		}))
+}
+
+// borrowedReason marks the ledger rows of advertisements that the old store has read, but whose content it has left to another.
+const borrowedReason = "a previous owner has its content"
+
 func (c *converter) surveyLedger(found *survey) error {
 	return engine.ScanPrefix(c.s.Rows, []byte{rows.PrefixLedger}, func(_, v []byte) error {
 		w, err := rows.Decode[rows.Ledger](v)
@@ -137,7 +170,7 @@ func (c *converter) surveyLedger(found *survey) error {
 		}
 		found.outcomes++
 		found.lastWrite = later(found.lastWrite, w.Time)
-		isJump := w.Outcome() == exchange.OutcomeMarkedDone || w.Reason == exchange.ImportedReason
+		isJump := w.Verdict == rows.MarkedDone && w.Reason != borrowedReason || w.Reason == rows.ImportedReason
 		if !isJump && w.Verdict != rows.SkippedFrozen {
 			return nil
 		}
@@ -170,7 +203,7 @@ func (c *converter) surveyQueues(publisher peer.ID, chain *oldChain) error {
 	for _, prefix := range []byte{rows.PrefixAbove, rows.PrefixPending} {
 		start := rows.PeerKey(prefix, publisher)
 		errs = append(errs, engine.ScanBack(c.s.Rows, start, rows.KeyEnd(start), func(k, v []byte) error {
-			ad, err := rows.DecodeAd(k, v)
+			ad, err := rows.DecodeListedAd(k, v)
 			if ad.Pos > chain.newest.Pos {
 				chain.newest = ad.AdRef
 			}
@@ -178,7 +211,7 @@ func (c *converter) surveyQueues(publisher peer.ID, chain *oldChain) error {
 		}))
 	}
 	errs = append(errs, engine.ScanPrefix(c.s.Rows, rows.PeerKey(rows.PrefixAgain, publisher), func(k, v []byte) error {
-		ad, err := rows.DecodeAd(k, v)
+		ad, err := rows.DecodeListedAd(k, v)
 		chain.oldestQueued = ad.Pos
 		return cmp.Or(err, engine.ErrStop)
 	}))

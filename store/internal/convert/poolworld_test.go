@@ -24,7 +24,6 @@ import (
 	"github.com/signpost-index/signpost/store/internal/convert"
 	"github.com/signpost-index/signpost/store/internal/factlog"
 	"github.com/signpost-index/signpost/store/internal/records"
-	"github.com/signpost-index/signpost/store/internal/roles"
 	"github.com/signpost-index/signpost/store/internal/rows"
 	"github.com/signpost-index/signpost/store/internal/storetest"
 	"github.com/signpost-index/signpost/store/internal/transfer"
@@ -99,19 +98,15 @@ func (n *node) refresh() {
 // and '|' hands the publisher off between two advertisements.
 func (n *node) ingest(states string) {
 	n.refresh()
-	publisher, taken := n.view.publisher, strings.Count(states, "<")
-	if taken == 0 {
-		n.must(roles.On(n.s).Open([]peer.ID{publisher}, storetest.Time)...)
-	} else {
-		last := n.view.ads[taken-1]
-		last.verdict = rows.MarkedDone
-		takeover := roles.Takeover{Publisher: publisher, From: "other", Time: storetest.Time, Mark: last.AdRef, Height: uint64(taken)}
-		n.must(roles.On(n.s).TakeOver([]roles.Takeover{takeover})...)
+	n.view.assign(rows.RoleOwner)
+	taken := strings.Count(states, "<")
+	if taken > 0 {
+		n.view.setMark(n.view.ads[taken-1])
 	}
 	ads := n.view.ads[taken:]
 	for _, state := range states[taken:] {
 		if state == '|' {
-			must(roles.On(n.s).CloseRoles([]peer.ID{publisher}, storetest.Time))
+			n.view.assign(rows.RoleHolder)
 			continue
 		}
 		n.view.scan(ads[0])

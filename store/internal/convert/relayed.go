@@ -4,11 +4,11 @@ import (
 	"context"
 	"errors"
 	"math/rand/v2"
+	"time"
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/store/internal/engine"
-	"github.com/signpost-index/signpost/store/internal/exchange"
 	"github.com/signpost-index/signpost/store/internal/factlog"
 	"github.com/signpost-index/signpost/store/internal/reconcile"
 	"github.com/signpost-index/signpost/store/internal/records"
@@ -21,9 +21,11 @@ import (
 // call can be repeated.
 //
 // It returns the publisher. It returns "" and changes nothing if that is blocked or was unassigned, or if the store is only its holder.
-func AdoptRelayed(ctx context.Context, reader *reconcile.Reader, provider peer.ID, a exchange.Adoption) (publisher peer.ID, err error) {
+func AdoptRelayed(
+	ctx context.Context, reader *reconcile.Reader, provider peer.ID, at time.Time, allowed func(peer.ID) bool,
+) (publisher peer.ID, err error) {
 	s := reader.Logs.State()
-	r := relayedRecords{logs: reader.Logs, provider: provider, adoption: a, salt: rand.Uint64()}
+	r := relayedRecords{logs: reader.Logs, provider: provider, time: at, allowed: allowed, salt: rand.Uint64()}
 	err = s.Administer("adopt the relayed records of "+provider.String(), func() error {
 		for more := true; more; more = r.next != nil {
 			if _, err := s.Update(r.takeStep); err != nil || ctx.Err() != nil {
@@ -43,7 +45,8 @@ func AdoptRelayed(ctx context.Context, reader *reconcile.Reader, provider peer.I
 type relayedRecords struct {
 	logs                *factlog.Store
 	provider, publisher peer.ID
-	adoption            exchange.Adoption
+	time                time.Time // of the assignment
+	allowed             func(peer.ID) bool
 	salt                uint64 // see storedEntry
 	next                []byte // see records.ConvertRelayed
 }
@@ -53,12 +56,12 @@ func (r *relayedRecords) takeStep(t *state.Tx) (err error) {
 		return err
 	}
 	role := t.Publisher(r.publisher).Assignment.Role
-	if role != 0 && role != rows.RoleOwner || !r.adoption.Allowed(r.publisher) {
+	if role != 0 && role != rows.RoleOwner || !r.allowed(r.publisher) {
 		return engine.ErrStop
 	}
 	if role == 0 {
-		owner := rows.Assignment{Publisher: r.publisher, Role: rows.RoleOwner, Time: r.adoption.Time}
-		if err := t.Assign(owner.WithRange(rows.Range{}, 0)); err != nil {
+		owner := rows.Assignment{Publisher: r.publisher, Role: rows.RoleOwner, Time: r.time}
+		if err := t.Assign(owner); err != nil {
 			return err
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"compress/gzip"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"io"
 	"os"
 	"path"
@@ -28,6 +29,11 @@ func TestReleasedStores(t *testing.T) {
 		t.Fatal("the released stores are missing")
 	}
 	for _, set := range sets {
+		var format int
+		must(fmt.Sscanf(filepath.Base(set), "format-%d", &format))
+		if format > engine.UnconvertedFormat {
+			continue
+		}
 		var expected struct {
 			Found map[string]map[string][]string
 		}
@@ -48,7 +54,7 @@ func TestReleasedStores(t *testing.T) {
 	}
 }
 
-// convertArchive converts all stores among some files, and compares their answers with those of the old layers.
+// convertArchive converts all stores among some files, and compares their answers with those before the conversion.
 func convertArchive(t *testing.T, files map[string][]byte, mhs []multihash.Multihash) {
 	found := 0
 	for name := range files {
@@ -66,7 +72,7 @@ func convertArchive(t *testing.T, files map[string][]byte, mhs []multihash.Multi
 			cfg.Dir, cfg.Secret = dir+"store", files[dir+"index-secret"]
 			return cfg
 		}
-		old := storetest.OpenWith(t, config())
+		old := openOld(t, config()).State()
 		want := answersOf(t, old, mhs)
 		s, _ := storetest.OpenReader(t, config())
 		requireConverted(t, s)

@@ -18,7 +18,7 @@ const (
 	maxWorkingBytes = 512 << 20
 )
 
-// checkSpace returns engine.ErrNoSpace if the conversion is unlikely to fit on the disk. It then gives the directory the released format
+// checkSpace returns engine.ErrNoSpace if the conversion is unlikely to fit on the disk. It then gives the directory format 10
 // back, because a store that runs out of space halfway cannot be opened by any version until it has more.
 func (c *converter) checkSpace(outcomes uint64) error {
 	cfg := c.s.Config
@@ -44,8 +44,8 @@ func (c *converter) checkSpace(outcomes uint64) error {
 	if isChanged, err := engine.HasPrefix(c.s.Rows, []byte{rows.PrefixConversion}); err != nil || isChanged {
 		return errors.Join(full, err)
 	}
-	if err := engine.WriteFormat(cfg.FS, cfg.Dir, engine.FormatNumber); err != nil {
+	if err := engine.WriteFormat(cfg.FS, cfg.Dir, engine.UnconvertedFormat); err != nil {
 		return errors.Join(full, err)
 	}
-	return fmt.Errorf("%w; until then the store keeps format %d", full, engine.FormatNumber)
+	return fmt.Errorf("%w; until then the store keeps format %d", full, engine.UnconvertedFormat)
 }

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"slices"
 	"testing"
-	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/ipfs/go-cid"
@@ -13,12 +12,8 @@ import (
 	"github.com/multiformats/go-multihash"
 
 	"github.com/signpost-index/signpost/internal/content/facts"
-	"github.com/signpost-index/signpost/store/internal/apply"
-	"github.com/signpost-index/signpost/store/internal/chains"
+	"github.com/signpost-index/signpost/store/internal/convert"
 	"github.com/signpost-index/signpost/store/internal/engine"
-	"github.com/signpost-index/signpost/store/internal/exchange"
-	"github.com/signpost-index/signpost/store/internal/inventory"
-	"github.com/signpost-index/signpost/store/internal/load"
 	"github.com/signpost-index/signpost/store/internal/postings"
 	"github.com/signpost-index/signpost/store/internal/reconcile"
 	"github.com/signpost-index/signpost/store/internal/records"
@@ -30,11 +25,14 @@ import (
 
 // ad is an advertisement of a test chain.
 type ad struct {
-	records.Ad
-	kind     facts.Kind
-	mhs      []multihash.Multihash
-	addrs    []string
-	extended bool
+	rows.AdRef
+	Publisher, Provider peer.ID
+	ContextID, Metadata []byte
+	height              uint64
+	kind                facts.Kind
+	mhs                 []multihash.Multihash
+	addrs               []string
+	extended            bool
 
 	verdict   rows.Verdict // in the old store; 0 if that has not read it
 	isPartial bool         // the old store has some of its multihashes, but has not committed it
@@ -48,6 +46,12 @@ type chain struct {
 	publisher, provider peer.ID
 	ads                 []*ad
 	lostEntries         bool
+
+	// These fields are the old store's progress.
+	above, queued []*ad // beyond the checkpoint, and awaiting reprocessing
+	gaps          []rows.Position
+	runs          rows.Runs
+	listed        [][]byte // the keys of the rows that list above and queued
 }
 
 // world has some publishers, and a store that starts in the old format.
@@ -55,7 +59,9 @@ type world struct {
 	t       testing.TB
 	fs      *vfs.MemFS
 	s       *state.State
+	old     *convert.Import
 	reader  *reconcile.Reader // nil until the store is converted
+	roles   *roles.Store
 	chains  []*chain
 	ads     []*ad // including those of abandoned branches
 	relayed []multihash.Multihash
@@ -64,8 +70,13 @@ type world struct {
 
 func newWorld(t testing.TB) *world {
 	w := &world{t: t, fs: vfs.NewCrashableMem()}
-	w.s = storetest.Open(t, w.fs)
+	w.openOld(storetest.Config(w.fs))
 	return w
+}
+
+func (w *world) openOld(cfg engine.Config) {
+	w.old = openOld(w.t, cfg)
+	w.s = w.old.State()
 }
 
 func (w *world) must(errs ...error) {
@@ -88,11 +99,11 @@ func (w *world) newChain(publisher, provider peer.ID) *chain {
 func (c *chain) publish(kind facts.Kind, context string) *ad {
 	w := c.w
 	n := uint64(len(w.ads) + 1)
-	a := &ad{kind: kind, addrs: []string{fmt.Sprint("/dns/", n)}}
-	a.Ad = records.Ad{Publisher: c.publisher, Provider: c.provider, ContextID: []byte(context), Metadata: fmt.Append(nil, "m", n)}
+	a := &ad{kind: kind, height: 1, addrs: []string{fmt.Sprint("/dns/", n)}}
+	a.Publisher, a.Provider, a.ContextID, a.Metadata = c.publisher, c.provider, []byte(context), fmt.Append(nil, "m", n)
 	a.AdRef = rows.AdRef{Ad: storetest.CID(n), Pos: rows.Position(n)}
 	if len(c.ads) > 0 {
-		a.Prev = c.head().Ad.Ad
+		a.Prev, a.height = c.head().Ad, c.head().height+1
 		a.Pos += c.head().Pos / importedAt * importedAt
 	}
 	if kind == facts.Addition {
@@ -104,47 +115,6 @@ func (c *chain) publish(kind facts.Kind, context string) *ad {
 
 func (c *chain) head() *ad { return c.ads[len(c.ads)-1] }
 
-// scan records consecutive advertisements as pending in the old store. If the preceding one is unread, the walk stops there.
-func (c *chain) scan(ads ...*ad) {
-	var refs []rows.AdRef
-	for _, a := range slices.Backward(ads) {
-		refs, a.verdict = append(refs, a.AdRef), rows.Pending
-	}
-	var next *rows.Scan
-	if i := slices.Index(c.ads, ads[0]); i > 0 && c.ads[i-1].verdict == 0 {
-		next = &rows.Scan{Next: c.ads[i-1].Ad.Ad, Pos: c.ads[i-1].Pos}
-	}
-	c.w.must(chains.On(c.w.s).AddScanned(c.publisher, refs, 0, next))
-}
-
-// apply applies pending advertisements to the old store, as its ingester does.
-func (c *chain) apply(ads ...*ad) {
-	kinds := map[facts.Kind]records.EffectKind{
-		facts.Addition: records.EffectContent, facts.Update: records.EffectMetadata, facts.Removal: records.EffectRemove,
-	}
-	for _, a := range ads {
-		writer, err := apply.Begin(c.w.s, a.Ad)
-		c.w.must(err)
-		plan, err := writer.Plan(kinds[a.kind], a.verdict != rows.Pending)
-		c.w.must(err)
-		if plan.Passed {
-			continue
-		}
-		if plan.Cursor != nil {
-			c.w.must(writer.Put(a.mhs[1:]))
-		} else if plan.Effect.Kind == records.EffectContent {
-			c.w.must(writer.Put(a.mhs))
-		}
-		update := records.ProviderUpdate{Addrs: a.addrs, Time: storetest.Time}
-		if a.extended {
-			update.Extended = storetest.Extended("helper")
-		}
-		_, err = writer.Commit(storetest.Updating(plan.Effect, update))
-		c.w.must(err)
-		a.verdict, a.isPartial = writer.Verdict(), false
-	}
-}
-
 // ingest publishes an advertisement, and applies it to the old store.
 func (c *chain) ingest(kind facts.Kind, context string) *ad {
 	a := c.publish(kind, context)
@@ -153,42 +123,28 @@ func (c *chain) ingest(kind facts.Kind, context string) *ad {
 	return a
 }
 
-func (c *chain) reject(a *ad) {
-	storetest.Write(c.w.t, c.w.s, a.Ad, records.Effect{Verdict: rows.Rejected, Reason: "no entries"})
-	a.verdict = rows.Rejected
-}
-
-// interrupt stores the first multihash of a pending addition, and a cursor.
-func (c *chain) interrupt(a *ad) {
-	writer, err := apply.Begin(c.w.s, a.Ad)
-	c.w.must(err)
-	c.w.must(writer.PutTo(a.mhs[:1], []byte("cursor")))
-	writer.Abort()
-	a.isPartial = true
-}
-
 const importedAt = rows.Position(1) << 32
 
 // importAll loads the effect of the whole chain into the old store, with the steps of signpost import.
 func (c *chain) importAll(listsAds bool) {
-	s, head := c.w.s, c.head()
+	old, head := c.w.old, c.head()
 	head.Pos = importedAt
-	loader, err := load.On(s).Loader("storetheindex")
+	loader, err := old.Loader()
 	c.w.must(err)
-	provider := records.Provider{ID: c.provider, Publisher: c.publisher, Addrs: head.addrs, LastAd: head.Ad.Ad}
-	c.w.must(records.On(s).RegisterProvider(provider))
-	c.w.must(chains.On(s).SetMark(c.publisher, rows.AdRef{Ad: head.Ad.Ad, Pos: importedAt}))
+	provider := records.Provider{ID: c.provider, Publisher: c.publisher, Addrs: head.addrs, LastAd: head.Ad}
+	c.w.must(old.RegisterProvider(provider))
+	c.w.must(old.SetMark(c.publisher, head.Ad))
 	for _, a := range c.ads {
 		a.verdict = rows.Applied
 		if listsAds {
-			c.w.must(inventory.On(s).AddImportedAds([]cid.Cid{a.Ad.Ad}))
+			c.w.must(old.AddAds([]cid.Cid{a.Ad}))
 		}
 		metadata, isLive := c.metadataOf(a)
 		if !isLive {
 			continue
 		}
-		record := exchange.LoadRecord{Publisher: c.publisher, Provider: c.provider, ContextID: a.ContextID, Metadata: []byte(metadata)}
-		ids, err := loader.Add([]exchange.LoadRecord{record})
+		body := facts.Body{Provider: c.provider, ContextID: a.ContextID, Metadata: []byte(metadata)}
+		ids, err := loader.Add([]convert.Record{{Publisher: c.publisher, Body: body}})
 		c.w.must(err)
 		for _, mh := range a.mhs {
 			c.w.must(loader.Put([]postings.Posting{{Hash: loader.Hash(mh), ID: ids[0]}}, nil))
@@ -212,8 +168,7 @@ func (c *chain) metadataOf(a *ad) (metadata string, isLive bool) {
 }
 
 func (w *world) removeProvider(provider peer.ID) {
-	_, err := records.On(w.s).RemoveProvider(provider)
-	w.must(err)
+	w.change(func(t oldTx) { must(records.RemoveEmptyProvider(t.Tx, provider, false)) })
 	for _, a := range w.ads {
 		a.isDeleted = a.isDeleted || a.Provider == provider && a.verdict == rows.Applied
 	}
@@ -221,14 +176,14 @@ func (w *world) removeProvider(provider peer.ID) {
 
 func (w *world) relay() {
 	mhs := w.newMultihashes(2)
-	_, err := apply.Relay(w.s, "relayed", fmt.Append(nil, w.counter%3), []byte("relayed"), mhs)
+	_, err := records.On(w.s).Relay("relayed", fmt.Append(nil, w.counter%3), []byte("relayed"), mhs)
 	w.must(err)
 	w.relayed = append(w.relayed, mhs...)
 }
 
-func (w *world) freeze() { w.must(roles.On(w.s).Freeze(time.Now())) }
+func (w *world) freeze() { w.setFrozen(true) }
 
-func (w *world) thaw() { w.must(roles.On(w.s).Unfreeze()) }
+func (w *world) thaw() { w.setFrozen(false) }
 
 // answers returns what the store says about all multihashes and providers, except for the multihashes of unfinished advertisements.
 func (w *world) answers() (answers []string) {
@@ -288,18 +243,22 @@ func smallSteps(fs vfs.FS) engine.Config {
 func (w *world) convert() {
 	w.t.Helper()
 	want := w.answers()
-	states := make(map[*ad]chains.AdState)
-	for _, a := range w.ads {
-		st, _, err := chains.On(w.s).AdState(a.Ad.Ad)
-		w.must(err)
-		states[a] = st
-	}
-	isRequested := len(must(chains.On(w.s).Revisits())) > 0
+	states := make(map[*ad]rows.Ledger)
+	w.change(func(t oldTx) {
+		for _, a := range w.ads {
+			row := t.ledgerRow(a)
+			if row.Verdict == rows.Pending && a.Pos <= t.Progress(a.Publisher).Mark.Pos {
+				row.Verdict = rows.MarkedDone
+			}
+			states[a] = row
+		}
+	})
+	isRequested := storetest.CountRows(w.t, w.s, rows.PrefixRequests) > 0
 	w.must(w.s.Close())
 	w.open(w.fs)
 	requireSame(w.t, w.answers(), want)
 	for a, old := range states {
-		got := must(w.reader.Status(a.Ad.Ad))
+		got := must(w.reader.Status(a.Ad))
 		if old.Verdict == rows.SkippedFrozen {
 			old.Verdict = rows.Pending
 		}
@@ -313,7 +272,8 @@ func (w *world) convert() {
 // open opens a store in the new format, and checks that it is completely converted.
 func (w *world) open(fs vfs.FS) {
 	w.t.Helper()
-	w.s, w.reader = storetest.OpenReader(w.t, smallSteps(fs))
+	s := storetest.OpenWith(w.t, smallSteps(fs))
+	w.s, w.reader, w.roles = s.State, s.Reader, s.Roles
 	requireConverted(w.t, w.s)
 }
 
@@ -343,7 +303,7 @@ func (c *chain) sync() (read int) {
 	for range 10 {
 		read += c.walk(len(c.ads)-1, true)
 		for _, stopped := range must(r.Unread(c.publisher, 100)) {
-			read += c.walk(slices.IndexFunc(c.ads, func(a *ad) bool { return a.Ad.Ad == stopped.CID }), false)
+			read += c.walk(slices.IndexFunc(c.ads, func(a *ad) bool { return a.Ad == stopped.CID }), false)
 		}
 		for must(r.Reconcile(c.publisher)) {
 		}
@@ -351,7 +311,7 @@ func (c *chain) sync() (read int) {
 			c.fetch(waiting.CID)
 		}
 		reading := r.Logs.Head(c.publisher).Reading
-		if !reading.NeedsHead && reading.Checkpoint == c.head().Ad.Ad || c.w.s.Frozen.Load() {
+		if !reading.NeedsHead && reading.Checkpoint == c.head().Ad || c.w.s.Frozen.Load() {
 			return read
 		}
 	}
@@ -364,13 +324,13 @@ func (c *chain) walk(from int, isHead bool) (read int) {
 	r := c.w.reader
 	for i := from; i >= 0; i-- {
 		a := c.ads[i]
-		if (isHead || i < from) && must(r.EndsWalk(c.publisher, a.Ad.Ad)) {
+		if (isHead || i < from) && must(r.EndsWalk(c.publisher, a.Ad)) {
 			break
 		}
-		fetched := reconcile.Advertisement{CID: a.Ad.Ad, Previous: a.Prev, Kind: a.kind, Addrs: a.addrs}
+		fetched := reconcile.Advertisement{CID: a.Ad, Previous: a.Prev, Kind: a.kind, Addrs: a.addrs}
 		fetched.Body = facts.Body{Provider: a.Provider, ContextID: a.ContextID, Metadata: a.Metadata}
 		if a.kind == facts.Addition {
-			fetched.Entries = a.Ad.Ad
+			fetched.Entries = a.Ad
 		}
 		if a.extended {
 			fetched.Extension = &facts.Extension{Providers: []facts.ExtendedProvider{{ID: "helper"}}}
@@ -380,13 +340,13 @@ func (c *chain) walk(from int, isHead bool) (read int) {
 		read++
 	}
 	if isHead && read == 0 {
-		c.w.must(r.SawHead(c.publisher, c.ads[from].Ad.Ad))
+		c.w.must(r.SawHead(c.publisher, c.ads[from].Ad))
 	}
 	return read
 }
 
 func (c *chain) fetch(id cid.Cid) {
-	a := c.ads[slices.IndexFunc(c.ads, func(a *ad) bool { return a.Ad.Ad == id })]
+	a := c.ads[slices.IndexFunc(c.ads, func(a *ad) bool { return a.Ad == id })]
 	upload, err := c.w.reader.Begin(c.publisher, id)
 	if errors.Is(err, engine.ErrFrozen) {
 		return

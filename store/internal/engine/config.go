@@ -6,10 +6,7 @@ import (
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
-	"github.com/libp2p/go-libp2p/core/peer"
 	"github.com/prometheus/client_golang/prometheus"
-
-	"github.com/signpost-index/signpost/store/internal/rows"
 )
 
 // Config specifies the location of a store and the resources that it may use. Only Dir is required.
@@ -39,19 +36,11 @@ type Config struct {
 	Processors int
 	Logger     *slog.Logger          // nil discards log messages
 	Registerer prometheus.Registerer // nil disables metrics
-	// Passed is an optional callback. When a publisher's progress mark (its checkpoint in the chain) advances, the
-	// store calls Passed for each ad that the mark newly covers, in chain order. After a crash, some ads may be
-	// reported again. Passed must not block or call the store.
-	Passed func(publisher peer.ID, ad rows.AdRef)
-	// Segments selects the unreleased format in which the store keeps a log of facts for each publisher (doc/engineers/segments.md).
-	// Open then converts a directory of an older format, which cannot be undone.
-	Segments bool
-	// PoolMember makes that conversion leave the store's records without names, until the members of its pool have agreed on them; see
-	// package convert. It has no effect once a conversion has started.
+	// PoolMember makes the conversion of an older format leave the store's records without names, until the members of its pool have
+	// agreed on them; see package convert. It has no effect once a conversion has started.
 	PoolMember bool
-	// PoolRank is the position of the store's indexer among the PoolSize members of its pool, if those are known. Members with different
-	// ranks get different values of rows.LedgerID.
-	PoolRank, PoolSize int
+	// Unconverted selects UnconvertedFormat. Only convert.OpenImport sets it.
+	Unconverted bool
 
 	Tuning // for tests
 }
@@ -65,11 +54,8 @@ type Tuning struct {
 	MaxFound         int    // maximum number of records that a lookup returns
 	MaxRegistered    int    // maximum number of providers known only through Register
 	MinReclaim       uint64 // minimum number of removed postings that triggers reclaiming their space
-	MoveRows         int    // maximum number of ads by which one transaction advances a publisher's checkpoint
 	SegmentBytes     uint64 // size at which a segment of a publisher's log is sealed
 	StepAds          int    // maximum number of advertisements or entries that one step of a log's upkeep handles
-	// SurviveViolations makes a test handle a violated invariant as a release does, instead of panicking.
-	SurviveViolations bool
 }
 
 // Defaults of Config.

@@ -37,7 +37,4 @@ var (
 	// ErrLost means that Find found nothing, but postings of the multihash may have been lost to corruption.
 	// After MarkWhole, such lookups are reported as ordinary misses again.
 	ErrLost = postings.ErrLost
-	// ErrTaken means that the caller skipped an ad's content because the store was not accepting it, but the store has
-	// since resumed accepting content from the publisher. The caller should promptly restart the ad with Begin.
-	ErrTaken = errors.New("the publisher's content is no longer being skipped")
 )

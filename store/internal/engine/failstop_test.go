@@ -14,10 +14,8 @@ import (
 	"github.com/multiformats/go-multihash"
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/signpost-index/signpost/store/internal/apply"
 	"github.com/signpost-index/signpost/store/internal/engine"
 	"github.com/signpost-index/signpost/store/internal/open"
-	"github.com/signpost-index/signpost/store/internal/roles"
 	"github.com/signpost-index/signpost/store/internal/storetest"
 )
 
@@ -37,7 +35,7 @@ func TestFailedWriteKeepsReadsAndStopsWrites(t *testing.T) {
 	broken.On()
 	var failed error
 	for i := uint64(0); failed == nil && i < 1000; i++ {
-		_, failed = storetest.TryWrite(s, c.Next("a", "m"), storetest.Content, storetest.MHs(i<<20, 20000)...)
+		failed = storetest.TryWrite(s, c.Next("a", "m"), storetest.Content, storetest.MHs(i<<20, 20000)...)
 	}
 	if !errors.Is(failed, engine.ErrFailed) || !errors.Is(failed, errorfs.ErrInjected) {
 		t.Fatalf("write on a broken disk: %v, want ErrFailed and its cause", failed)
@@ -45,13 +43,13 @@ func TestFailedWriteKeepsReadsAndStopsWrites(t *testing.T) {
 	if err := s.WaitDurable(t.Context(), 1000); !errors.Is(err, engine.ErrFailed) {
 		t.Errorf("wait for durability: %v, want ErrFailed", err)
 	}
-	if err := roles.On(s).FreezeFor(time.Now(), ""); !errors.Is(err, engine.ErrFailed) || s.Frozen.Load() {
+	if err := s.Roles.FreezeFor(time.Now(), ""); !errors.Is(err, engine.ErrFailed) || s.Frozen.Load() {
 		t.Errorf("freeze: %v, frozen %v; want ErrFailed", err, s.Frozen.Load())
 	}
 	if err := s.Sync(); !errors.Is(err, engine.ErrFailed) {
 		t.Errorf("sync: %v, want ErrFailed", err)
 	}
-	if got := storetest.Found(t, s, storetest.MH(1)); got["a"] != "m" {
+	if got := storetest.Found(t, s.State, storetest.MH(1)); got["a"] != "m" {
 		t.Errorf("found %v on a failed store", got)
 	}
 	if n := storetest.Metric(t, metrics, "failed"); n != 1 {
@@ -65,10 +63,10 @@ func TestFailedWriteKeepsReadsAndStopsWrites(t *testing.T) {
 	}
 	for _, fs := range []vfs.FS{mem.CrashClone(vfs.CrashCloneCfg{}), mem} {
 		s := storetest.Open(t, fs)
-		if got := storetest.Found(t, s, storetest.MH(1)); got["a"] != "m" {
+		if got := storetest.Found(t, s.State, storetest.MH(1)); got["a"] != "m" {
 			t.Errorf("found %v after reopen", got)
 		}
-		storetest.Must(t, storetest.Sound(s))
+		storetest.Must(t, storetest.Sound(s.State))
 	}
 }
 
@@ -85,7 +83,7 @@ func TestStalledWriterOfAFailedStoreIsReleased(t *testing.T) {
 	s, err := open.Store(cfg)
 	storetest.Must(t, err)
 	broken.Store(true)
-	w, err := apply.Begin(s, storetest.NewChain("pub", "prov").Next("a", "m"))
+	w, err := storetest.Begin(s, storetest.NewChain("pub", "prov").Next("a", "m"))
 	storetest.Must(t, err)
 	var mhs []multihash.Multihash
 	for i := uint64(0); ; i++ {
@@ -116,7 +114,7 @@ func TestCloseOfAFailedStoreDoesNotWait(t *testing.T) {
 	closed := make(chan error)
 	_ = s.UntilFailure(t.Context(), "compact", func(ctx context.Context) error {
 		broken.On()
-		_, _ = storetest.TryWrite(s, c.Next("x", "m"), storetest.Metadata)
+		_ = storetest.TryWrite(s, c.Next("x", "m"), storetest.Metadata)
 		_ = s.Sync()
 		<-s.Paused()
 		go func() { closed <- s.Close() }()

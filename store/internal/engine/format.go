@@ -19,19 +19,17 @@ import (
 	"github.com/signpost-index/signpost/store/internal/rows"
 )
 
-// FormatNumber is the on-disk format that this code writes. OldestFormat is the oldest format that it reads,
-// and the first one that was released. Open returns ErrNewerFormat or ErrOldFormat for formats outside this
-// range.
+// Open returns ErrNewerFormat or ErrOldFormat unless a directory's format is between OldestFormat and FormatNumber.
 //
 // FormatNumber must also be incremented when the format of store/wal or store/postings changes, because
 // doc/reference/versions.md uses that number to tell operators which version can open a directory.
 const (
-	// FormatNumber is the format in which Open writes a data directory. Open also reads some older formats; see
-	// CheckFormat.
-	FormatNumber = 10
+	// FormatNumber is the format in which Open writes a data directory.
+	FormatNumber = 11
+	// UnconvertedFormat is the newest format without logs of facts; see package convert.
+	UnconvertedFormat = 10
+	// OldestFormat is the first format that was released.
 	OldestFormat = 8
-	// SegmentsFormat is the unreleased format that Config.Segments selects. It may still change without a migration.
-	SegmentsFormat = 11
 )
 
 // FormatFile holds the format number. It is in the data directory, and is written before the databases are
@@ -43,8 +41,8 @@ const (
 
 // Format returns the number of the format in which Open writes the data directory.
 func (c Config) Format() int {
-	if c.Segments {
-		return SegmentsFormat
+	if c.Unconverted {
+		return UnconvertedFormat
 	}
 	return FormatNumber
 }
@@ -62,27 +60,29 @@ func FindFormat(cfg Config) (exists bool, err error) {
 	case err != nil:
 		return false, fmt.Errorf("open store %s: %w", dir, err)
 	}
-	if err := CheckFormat(number); err != nil && number != cfg.Format() {
+	if err := checkFormatUpTo(number, cfg.Format()); err != nil {
 		return true, fmt.Errorf("open store %s: %w", dir, err)
 	}
 	return true, nil
 }
 
-// HasFormatBelow reports whether a directory has a store that Open supports, in a format below the given one.
-func HasFormatBelow(fsys vfs.FS, dir string, format int) bool {
+// IsUnconverted reports whether a directory has a store that Open supports, in a format up to UnconvertedFormat.
+func IsUnconverted(fsys vfs.FS, dir string) bool {
 	number, err := readFormat(fsys, dir)
-	return err == nil && OldestFormat <= number && number < format
+	return err == nil && checkFormatUpTo(number, UnconvertedFormat) == nil
 }
 
 // CheckFormat returns ErrNewerFormat or ErrOldFormat if Open does not support the given format number.
-func CheckFormat(number int) error {
+func CheckFormat(number int) error { return checkFormatUpTo(number, FormatNumber) }
+
+func checkFormatUpTo(number, newest int) error {
 	switch {
 	case number < OldestFormat:
 		return fmt.Errorf(
 			"format %d was written by a development version: remove the directory, and the publishers' chains will be fetched again: %w",
 			number, ErrOldFormat)
-	case number > FormatNumber:
-		return fmt.Errorf("format %d, but this binary supports up to %d: %w", number, FormatNumber, ErrNewerFormat)
+	case number > newest:
+		return fmt.Errorf("format %d, but this binary supports up to %d: %w", number, newest, ErrNewerFormat)
 	}
 	return nil
 }

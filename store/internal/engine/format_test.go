@@ -165,7 +165,7 @@ func TestWrongSecretLeavesTheFormatUnchanged(t *testing.T) {
 		t.Errorf("the files of the row database changed from %v to %v", before, after)
 	}
 
-	if got := storetest.Found(t, storetest.OpenWith(t, cfg), storetest.MH(1)); got["a"] != "m" {
+	if got := storetest.Found(t, storetest.OpenWith(t, cfg).State, storetest.MH(1)); got["a"] != "m" {
 		t.Errorf("found %v with the right secret, want context a", got)
 	}
 	checkFormat(engine.FormatNumber)

@@ -42,13 +42,3 @@ func (t *Tx) NewID() (uint64, error) {
 	t.ids.next++
 	return t.ids.next - 1, nil
 }
-
-// NextID returns the next record ID that will be allocated, or 0 if the store is not open.
-func (s *DB) NextID() (id uint64) {
-	if s.Enter() != nil {
-		return 0
-	}
-	defer s.Exit()
-	s.BetweenTransactions(func() { id = s.ids.next })
-	return id
-}

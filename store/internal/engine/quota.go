@@ -6,7 +6,6 @@ import (
 	"sync/atomic"
 
 	"github.com/signpost-index/signpost/internal/base/wait"
-	"github.com/signpost-index/signpost/store/internal/exchange"
 	"github.com/signpost-index/signpost/store/internal/rows"
 )
 
@@ -57,12 +56,12 @@ func (f footprint) usage() int64 { return f.tables + f.reserve() }
 func (f footprint) budgetFor(room int64) int64 { return room/logExpansion - f.unflushed }
 
 // spare returns the part of the quota that neither the tables nor their compaction needs.
-func (f footprint) spare(limits *exchange.QuotaLimits) int64 {
+func (f footprint) spare(limits *QuotaLimits) int64 {
 	return limits.Total - f.tables - compactionBytes(f.tables)
 }
 
 // budget returns the number of bytes that may be logged before the next measurement.
-func (f footprint) budget(limits *exchange.QuotaLimits) int64 {
+func (f footprint) budget(limits *QuotaLimits) int64 {
 	room := f.spare(limits)
 	for _, limit := range []int64{limits.Content, limits.Chains} {
 		if f.usage() < limit {
@@ -72,10 +71,10 @@ func (f footprint) budget(limits *exchange.QuotaLimits) int64 {
 	return f.budgetFor(room)
 }
 
-// quota implements exchange.Quota.
+// quota implements Quota.
 type quota struct {
 	s      *DB
-	limits atomic.Pointer[exchange.QuotaLimits] // nil if there is no quota
+	limits atomic.Pointer[QuotaLimits] // nil if there is no quota
 	last   atomic.Pointer[footprint]
 	ledger atomic.Int64 // see LedgerBytes
 
@@ -98,15 +97,15 @@ type quota struct {
 	compacted  int64 // the smallest size of the tables since the last compaction; guarded by measuring
 }
 
-// SetLimits implements exchange.Quota.
-func (q *quota) SetLimits(limits exchange.QuotaLimits) {
+// SetLimits implements Quota.
+func (q *quota) SetLimits(limits QuotaLimits) {
 	if q.limits.Swap(&limits) == nil && q.s.Enter() == nil {
 		defer q.s.Exit()
 		q.AwaitBudget()
 	}
 }
 
-// Usage implements exchange.Quota.
+// Usage implements Quota.
 func (q *quota) Usage() (needed, reserved int64) {
 	f := q.last.Load()
 	if f == nil {
@@ -115,10 +114,10 @@ func (q *quota) Usage() (needed, reserved int64) {
 	return f.usage() + f.unflushed, f.reserve()
 }
 
-// LedgerBytes implements exchange.Quota.
+// LedgerBytes implements Quota.
 func (q *quota) LedgerBytes() int64 { return q.ledger.Load() }
 
-// DataWithin implements exchange.Quota.
+// DataWithin implements Quota.
 func (q *quota) DataWithin(usage int64) int64 {
 	low, high := int64(0), max(usage, 0)
 	for low < high {
@@ -141,26 +140,15 @@ func (q *quota) Headroom() float64 {
 	return max(1-float64(f.usage())/float64(max(limits.Content, 1)), 0)
 }
 
-// Full implements exchange.Quota.
+// Full implements Quota.
 func (q *quota) Full() bool {
 	return q.full.Load() || q.compactionDue.Load() && q.written.Load() >= q.chainsUntil.Load()
-}
-
-// HasRoomForFork reports whether the store may record the first advertisement of a new branch, even if it is full. A publisher can fork
-// any number of times, so half of the margin between the reserve and the needs of compactions remains for removals.
-func (q *quota) HasRoomForFork() bool {
-	limits, f := q.limits.Load(), q.last.Load()
-	if limits == nil || f == nil {
-		return true
-	}
-	margin := f.reserve() - compactionBytes(f.tables)
-	return f.spare(limits) > margin/2
 }
 
 // NoteWasFull makes the next measurement assume that Full was true before a restart. It then stays true until there is room for content.
 func (q *quota) NoteWasFull() { q.wasFull.Store(true) }
 
-// StepBytes implements exchange.Quota.
+// StepBytes implements Quota.
 func (q *quota) StepBytes() int {
 	limits := q.limits.Load()
 	if limits == nil {
@@ -299,11 +287,7 @@ func (q *quota) publish(f footprint, written int64) {
 
 // measureLedger estimates the value of LedgerBytes. It ignores errors, because the value only explains a full quota.
 func (q *quota) measureLedger() (bytes int64) {
-	prefixes := []byte{rows.PrefixLedger, rows.PrefixAbove}
-	if q.s.Config.Segments {
-		prefixes = []byte{rows.PrefixAd}
-	}
-	for _, prefix := range prefixes {
+	for _, prefix := range rows.LedgerPrefixes {
 		size, _ := q.s.Rows.EstimateDiskUsage([]byte{prefix}, []byte{prefix + 1})
 		bytes += int64(size)
 	}

@@ -11,17 +11,15 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
+	"github.com/signpost-index/signpost/internal/content/facts"
 	"github.com/signpost-index/signpost/store"
-	"github.com/signpost-index/signpost/store/internal/chains"
-	"github.com/signpost-index/signpost/store/internal/inventory"
-	"github.com/signpost-index/signpost/store/internal/rows"
-	"github.com/signpost-index/signpost/store/internal/state"
+	"github.com/signpost-index/signpost/store/internal/open"
 	"github.com/signpost-index/signpost/store/internal/storetest"
 )
 
 // stallCompaction fills a store's quota, and returns once the compaction that precedes the freeze has stalled. The compaction
 // resumes when the test ends. prepare is called before the quota is filled.
-func stallCompaction(t *testing.T, limits store.QuotaLimits, prepare func(*state.State)) *state.State {
+func stallCompaction(t *testing.T, limits store.QuotaLimits, prepare func(*open.Layers)) *open.Layers {
 	stalled, resume := make(chan struct{}), make(chan struct{})
 	stall := sync.OnceFunc(func() {
 		close(stalled)
@@ -44,7 +42,7 @@ func stallCompaction(t *testing.T, limits store.QuotaLimits, prepare func(*state
 	filled := make(chan error, 1)
 	filler.Go(func() {
 		ad := storetest.NewChain("large", "b").Next("filler", "m")
-		_, err := storetest.TryWrite(s, ad, storetest.Content, storetest.MHs(1_000_000, uint64(limits.Total/10))...)
+		err := storetest.TryWrite(s, ad, storetest.Content, storetest.MHs(1_000_000, uint64(limits.Total/10))...)
 		filled <- err
 	})
 	select {
@@ -70,14 +68,14 @@ func withoutWaiting(t *testing.T, what string, write func() error) {
 
 func TestRemovalDuringACompactionForTheQuota(t *testing.T) {
 	small := storetest.NewChain("small", "a")
-	s := stallCompaction(t, store.QuotaLimits{Content: 200 << 10, Chains: 240 << 10, Total: 256 << 10}, func(s *state.State) {
+	s := stallCompaction(t, store.QuotaLimits{Content: 200 << 10, Chains: 240 << 10, Total: 256 << 10}, func(s *open.Layers) {
 		storetest.Write(t, s, small.Next("removed", "m"), storetest.Content, storetest.MH(1))
 	})
 	withoutWaiting(t, "the removal", func() error {
-		_, err := storetest.TryWrite(s, small.Next("removed", ""), storetest.Removal)
+		err := storetest.TryWrite(s, small.Next("removed", ""), storetest.Removal)
 		return err
 	})
-	if got := storetest.Found(t, s, storetest.MH(1)); len(got) > 0 {
+	if got := storetest.Found(t, s.State, storetest.MH(1)); len(got) > 0 {
 		t.Errorf("got %v after the removal, want nothing", got)
 	}
 }
@@ -88,14 +86,14 @@ func TestNewAdsLeaveRoomForRemovalsDuringACompaction(t *testing.T) {
 	const total, contexts = 4 << 20, 50
 	small := storetest.NewChain("small", "a")
 	limits := store.QuotaLimits{Content: total * 95 / 100, Chains: total * 97 / 100, Total: total}
-	s := stallCompaction(t, limits, func(s *state.State) {
+	s := stallCompaction(t, limits, func(s *open.Layers) {
 		for n := range uint64(contexts) {
 			storetest.Write(t, s, small.Next(fmt.Sprint(n), "m"), storetest.Content, storetest.MH(n))
 		}
 	})
 	withoutWaiting(t, "a walk", func() error {
-		for pos := rows.Position(1_000_000); ; pos-- {
-			err := chains.On(s).AddScanned("busy", []rows.AdRef{storetest.Link(pos, pos-1)}, 0, nil)
+		for busy := storetest.NewChain("busy", "c"); ; {
+			err := storetest.Record(s, busy.Next("pending", "m"))
 			if errors.Is(err, store.ErrQuotaFull) {
 				return nil
 			}
@@ -106,15 +104,14 @@ func TestNewAdsLeaveRoomForRemovalsDuringACompaction(t *testing.T) {
 	})
 	withoutWaiting(t, "a removal", func() (err error) {
 		for n := range contexts {
-			ad := small.Next(fmt.Sprint(n), "")
-			err = errors.Join(err, inventory.On(s).ApplyUnrecorded(store.UnrecordedAd{
-				Publisher: ad.Publisher, Provider: ad.Provider, Ad: ad.Ad, Pos: uint64(ad.Pos), ContextID: ad.ContextID, Remove: true,
-			}))
+			ad := small.Next(fmt.Sprint(n), "").With(storetest.Removal)
+			_, skimErr := s.Reader.Skim(ad.Publisher, facts.Position{}, []store.Advertisement{ad.Advertisement})
+			err = errors.Join(err, skimErr)
 		}
 		return errors.Join(err, s.Sync())
 	})
 	for n := range uint64(contexts) {
-		if got := storetest.Found(t, s, storetest.MH(n)); len(got) > 0 {
+		if got := storetest.Found(t, s.State, storetest.MH(n)); len(got) > 0 {
 			t.Errorf("got %v after the removal, want nothing", got)
 		}
 	}

@@ -9,11 +9,8 @@ import (
 	"github.com/multiformats/go-multihash"
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/signpost-index/signpost/store/internal/apply"
-	"github.com/signpost-index/signpost/store/internal/chains"
 	"github.com/signpost-index/signpost/store/internal/engine"
 	"github.com/signpost-index/signpost/store/internal/open"
-	"github.com/signpost-index/signpost/store/internal/roles"
 	"github.com/signpost-index/signpost/store/internal/storetest"
 )
 
@@ -40,7 +37,7 @@ func TestReserveRejectsNewContent(t *testing.T) {
 	until := func(want error) {
 		t.Helper()
 		for range 2 { // try twice, because the first write may still use an outdated measurement of free space
-			if _, err = storetest.TryWrite(s, refused, storetest.Content, storetest.MHs(1000, 103)...); errors.Is(err, want) {
+			if err = storetest.TryWrite(s, refused, storetest.Content, storetest.MHs(1000, 103)...); errors.Is(err, want) {
 				return
 			}
 		}
@@ -56,28 +53,29 @@ func TestReserveRejectsNewContent(t *testing.T) {
 		t.Errorf("no_space metric is %v", n)
 	}
 	storetest.Write(t, s, c.Next("a", "m2"), storetest.Metadata)
-	if got := storetest.Found(t, s, storetest.MH(1)); got["a"] != "m2" {
+	if got := storetest.Found(t, s.State, storetest.MH(1)); got["a"] != "m2" {
 		t.Errorf("found %v", got)
 	}
 	storetest.Write(t, s, c.Next("a", ""), storetest.Removal)
-	if got := storetest.Found(t, s, storetest.MH(1)); len(got) != 0 {
+	if got := storetest.Found(t, s.State, storetest.MH(1)); len(got) != 0 {
 		t.Errorf("found %v after removal", got)
 	}
-	storetest.Must(t, chains.On(s).SetPublisherAddrs("pub", []string{"a"}), s.Sync())
+	storetest.Must(t, s.Chains.SetPublisherAddrs("pub", []string{"a"}), s.Sync())
 
 	setFree(fs, 64<<10) // writes resume only when free space exceeds the reserve by a margin
 	until(engine.ErrNoSpace)
 	setFree(fs, 68<<10)
 	until(nil)
-	if got := storetest.Found(t, s, storetest.MHs(1000, 1)[0]); got["b"] != "m" {
+	if got := storetest.Found(t, s.State, storetest.MHs(1000, 1)[0]); got["b"] != "m" {
 		t.Errorf("found %v after room came back", got)
 	}
 	if n := storetest.Metric(t, metrics, "no_space"); n != 0 {
 		t.Errorf("no_space metric is %v", n)
 	}
 	setFree(fs, 1)
+	refused = c.Next("c", "m")
 	until(engine.ErrNoSpace)
-	storetest.Must(t, roles.On(s).FreezeFor(storetest.Time, ""))
+	storetest.Must(t, s.Roles.FreezeFor(storetest.Time, ""))
 	until(engine.ErrFrozen)
 }
 
@@ -89,7 +87,7 @@ func TestReserveOfZeroAcceptsContent(t *testing.T) {
 	cfg.ReserveBytes = -1
 	s, err := open.Store(cfg)
 	storetest.Must(t, err)
-	w, err := apply.Begin(s, storetest.NewChain("pub", "prov").Next("a", "m"))
+	w, err := storetest.Begin(s, storetest.NewChain("pub", "prov").Next("a", "m"))
 	storetest.Must(t, err)
 	if err := w.Put([]multihash.Multihash{storetest.MH(1)}); err != nil {
 		t.Errorf("put without a reserve: %v", err)

@@ -119,8 +119,6 @@ func (t *Tx) noteModified(key []byte) {
 	case rows.PrefixProvider, rows.PrefixExtended:
 		t.providers = append(t.providers, rows.PeerOfKey(key))
 		t.notePeer(key)
-	case rows.PrefixPending, rows.PrefixScan: // a failed attempt changes only these rows
-		t.notePeer(key)
 	}
 }
 

@@ -227,8 +227,8 @@ func CheckDelivery(d *Delivery) error {
 				return fmt.Errorf("item %s is out of place: %w", name, rows.ErrInvalid)
 			}
 			last = item.N
-			record := records.Ad{Provider: item.Provider, ContextID: item.ContextID, Metadata: item.Metadata}
-			if err := records.CheckRecord(record); err != nil {
+			body := facts.Body{Provider: item.Provider, ContextID: item.ContextID, Metadata: item.Metadata}
+			if err := records.CheckRecord(&body); err != nil {
 				return fmt.Errorf("item %s: %w", name, err)
 			}
 		}

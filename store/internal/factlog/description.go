@@ -5,6 +5,7 @@ package factlog
 
 import (
 	"github.com/signpost-index/signpost/internal/content/facts"
+	"github.com/signpost-index/signpost/internal/content/segment"
 	"github.com/signpost-index/signpost/store/internal/records"
 	"github.com/signpost-index/signpost/store/internal/rows"
 )
@@ -66,7 +67,7 @@ func (t *Tx) describe(e *entry) {
 	c.row.Shown = rows.ShownDescription{}
 	isBeingStored := e.Record != 0 && e.local.Segment == t.open // its writer gives the record the metadata
 	if e.Body != nil && !isBeingStored {
-		t.Fail(records.Describe(t.Rows, t.publisher, e.Body))
+		t.Fail(records.Describe(t.Rows, t.publisher, e.Body, e.Time))
 	}
 }
 
@@ -119,10 +120,11 @@ func (c *Context) setShown(v facts.Version) {
 	}
 }
 
-// chooseMetadata returns the metadata that the record gets with a copied item: the newest that either store knows.
-func (c *Context) chooseMetadata(item *facts.Item) []byte {
+// chooseMetadata returns the metadata that the record gets with a copied item: the newest that either store knows. It also returns the
+// time of its entry.
+func (c *Context) chooseMetadata(item *facts.Item) ([]byte, segment.Time) {
 	if c.row.Shown.Name.IsZero() && !c.row.Description.IsZero() && c.Description().Version() == item.Description {
-		return item.Body.Metadata // the usual case, which needs no record
+		return item.Body.Metadata, item.Description.Time // the usual case, which needs no record
 	}
 	_, record, err := records.Record(c.t.Rows, item.Body.Provider, item.Body.ContextID)
 	c.t.Fail(err)
@@ -139,9 +141,9 @@ func (c *Context) chooseMetadata(item *facts.Item) []byte {
 		c.setShown(item.Description)
 	case order == 0 && !newest.Name.IsZero():
 	case isLogged && logged.Body != nil:
-		return logged.Body.Metadata
+		return logged.Body.Metadata, logged.Time
 	case record.Held():
-		return record.Metadata
+		return record.Metadata, segment.Time(record.Pos)
 	}
-	return item.Body.Metadata
+	return item.Body.Metadata, item.Description.Time
 }

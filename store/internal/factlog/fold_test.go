@@ -100,7 +100,7 @@ type owner struct {
 
 func openOwner(t *testing.T, fs *vfs.MemFS, stepAds int) *owner {
 	cfg := storetest.Config(fs)
-	cfg.StepAds, cfg.Segments = stepAds, true
+	cfg.StepAds = stepAds
 	s := state.New(engine.New(cfg))
 	s.Reclaims = engine.NewTask("", nil)
 	logs := factlog.New(s)

@@ -160,7 +160,7 @@ func adID(id model.AdID) (out facts.AdID) {
 func contextKey(context int) facts.ContextKey { return facts.ContextKey{byte(context), 1} }
 
 func position(p model.Position) facts.Position {
-	return facts.Position{Seen: segment.Time(p.Seen), Below: uint32(p.Below)}
+	return facts.Position{Seen: segment.Time(p.Seen), Below: uint64(p.Below)}
 }
 
 func name(n model.Name) segment.Name {

@@ -113,7 +113,7 @@ func (t *Tx) hold(number uint32, e *facts.Entry) {
 		}
 		if c := t.Context(e.Context); c.Items() > 0 && e.Version().Compare(c.shown()) > 0 {
 			c.setShown(e.Version())
-			t.Fail(records.Describe(t.Rows, t.publisher, e.Body))
+			t.Fail(records.Describe(t.Rows, t.publisher, e.Body, e.Time))
 		}
 	case facts.Killed:
 		if item := t.entry(rows.LogName{Segment: t.knownNumber(e.Item.Segment), N: e.Item.N}); item != nil && item.IsItem() {

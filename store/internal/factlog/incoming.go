@@ -213,7 +213,8 @@ func (t *Tx) addPostings(e *entry, record uint64, item *facts.Item) {
 	s.Local.Add(e.local.N)
 	s.Multihashes += e.Multihashes
 
+	metadata, described := t.Context(e.Context).chooseMetadata(item)
 	body := item.Body
-	body.Metadata = t.Context(e.Context).chooseMetadata(item)
-	t.Fail(records.AddItem(t.Rows, t.publisher, &body, e.Record, e.Multihashes))
+	body.Metadata = metadata
+	t.Fail(records.AddItem(t.Rows, t.publisher, &body, described, e.Record, e.Multihashes))
 }

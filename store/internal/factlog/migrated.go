@@ -134,7 +134,7 @@ func (c *Context) HasLostItemFrom(p facts.Position) bool {
 // following returns the lowest position above p.
 func following(p facts.Position) facts.Position {
 	if p.Below == 0 {
-		return facts.Position{Seen: p.Seen + 1, Below: math.MaxUint32}
+		return facts.Position{Seen: p.Seen + 1, Below: math.MaxUint64}
 	}
 	return facts.Position{Seen: p.Seen, Below: p.Below - 1}
 }

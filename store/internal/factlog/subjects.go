@@ -123,7 +123,7 @@ func (t *Tx) project(publisher peer.ID, e *facts.Entry) {
 	if e.Op == facts.Registered {
 		t.Fail(records.SetRegistration(t.Rows, publisher, e.Provider))
 	} else {
-		t.Fail(records.SetExtension(t.Rows, publisher, e.Extension))
+		t.Fail(records.SetExtension(t.Rows, publisher, e.Extension, e.Time))
 	}
 }
 

@@ -61,13 +61,14 @@ func checkScratch(ctx context.Context, cfg engine.Config, fn func(Damage) error)
 		}
 	}
 	cfg.Dir, cfg.LeaveDamage, cfg.ReserveBytes, cfg.Registerer = scratch, true, -1, nil
-	s, err := open.Store(cfg)
+	opened, err := open.Store(cfg)
 	if d, ok := openDamage(err); ok {
 		return fn(d)
 	}
 	if err != nil {
 		return err
 	}
+	s := opened.State
 	defer func() { err = errors.Join(err, s.Close()) }()
 	if err := Check(ctx, s, fn); err != nil {
 		return err

@@ -13,14 +13,10 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/internal/testutil/slowtest"
-	"github.com/signpost-index/signpost/store/internal/chains"
 	"github.com/signpost-index/signpost/store/internal/engine"
 	"github.com/signpost-index/signpost/store/internal/integrity"
 	"github.com/signpost-index/signpost/store/internal/open"
 	"github.com/signpost-index/signpost/store/internal/records"
-	"github.com/signpost-index/signpost/store/internal/roles"
-	"github.com/signpost-index/signpost/store/internal/rows"
-	"github.com/signpost-index/signpost/store/internal/state"
 	"github.com/signpost-index/signpost/store/internal/storetest"
 )
 
@@ -33,9 +29,9 @@ type written struct {
 // writtenAd describes one ad. The n-th ad has 40 multihashes, numbered from n*40.
 type writtenAd struct {
 	ctx     string
-	pos     rows.Position
-	removed rows.Position // position of the ad that removed this ad's context, or 0 if none did
-	end     uint64        // position in the write-ahead log just after this ad
+	pos     uint64 // its height
+	removed uint64 // height of the ad that removed this ad's context, or 0 if none did
+	end     uint64 // position in the write-ahead log just after this ad
 }
 
 // writeSome fills a store so that its log has several segments, and only part of its content is flushed to tables.
@@ -46,16 +42,16 @@ func writeSome(t *testing.T, rng *rand.Rand) (w written) {
 	cfg.LogBytes = 64 << 10
 	s, err := open.Store(cfg)
 	storetest.Must(t, err)
-	storetest.Must(t, roles.On(s).Open([]peer.ID{"pub"}, storetest.Time)...)
+	storetest.Must(t, s.Roles.Open([]peer.ID{"pub"}, storetest.Time)...)
 	c := storetest.NewChain("pub", "prov")
 	for n := range 150 {
 		ad := c.Next(fmt.Sprint(n), fmt.Sprintf("%0*d", 1+rng.IntN(400), n))
 		storetest.Write(t, s, ad, storetest.Content, storetest.MHs(uint64(n)*40, 40)...)
-		w.ads = append(w.ads, writtenAd{ctx: fmt.Sprint(n), pos: ad.Pos, end: uint64(s.Log.Next())})
+		w.ads = append(w.ads, writtenAd{ctx: fmt.Sprint(n), pos: storetest.Height(ad.CID), end: uint64(s.Log.Next())})
 		if gone := rng.IntN(5 * len(w.ads)); gone < len(w.ads) && w.ads[gone].removed == 0 {
 			ad := c.Next(fmt.Sprint(gone), "")
 			storetest.Write(t, s, ad, storetest.Removal)
-			w.ads[gone].removed = ad.Pos
+			w.ads[gone].removed = storetest.Height(ad.CID)
 		}
 		switch rng.IntN(60) {
 		case 0:
@@ -175,7 +171,7 @@ func TestRepairOfOpenStoreSavesLogContent(t *testing.T) {
 	for name, text := range filesOf(cfg.FS, "data/log") {
 		storetest.Must(t, write(cfg.FS, name, append([]byte(text[:40]), append(make([]byte, len(text)/2-40), text[len(text)/2:]...)...)))
 	}
-	if taken, err := integrity.Repair(t.Context(), s); err != nil || len(taken) != 1 || taken[0].Part != "log" {
+	if taken, err := integrity.Repair(t.Context(), s.State); err != nil || len(taken) != 1 || taken[0].Part != "log" {
 		t.Errorf("repair: %v, %v", taken, err)
 	}
 	storetest.Must(t, s.Close())
@@ -190,7 +186,7 @@ func TestRepairOfOpenStoreSavesLogContent(t *testing.T) {
 func (w written) mustHold(t *testing.T, cfg engine.Config, what string, sound uint64, q integrity.Quarantined, rounds int) {
 	t.Helper()
 	s := storetest.OpenWith(t, cfg)
-	storetest.Must(t, storetest.Sound(s))
+	storetest.Must(t, storetest.Sound(s.State))
 	c := storetest.NewChain("other", "prov2")
 	for n := range rounds {
 		for i, ad := range w.ads {
@@ -202,18 +198,18 @@ func (w written) mustHold(t *testing.T, cfg engine.Config, what string, sound ui
 			return
 		}
 		// The damaged part of the log used record IDs that may still have postings. The new records must not inherit those postings.
-		for range 1100 {
-			storetest.Write(t, s, c.Next(fmt.Sprint("new ", c.Last.Pos), "m"), storetest.Content, storetest.MH(1<<40+uint64(c.Last.Pos)))
+		for i := range uint64(1100) {
+			storetest.Write(t, s, c.Next(fmt.Sprint("new ", i), "m"), storetest.Content, storetest.MH(1<<40+i))
 		}
 	}
 }
 
 // compare checks lookups of the n-th ad's multihashes against the model. If the argument here is true, the ad is in the intact part of the
 // log, so its content must not be lost.
-func (w written) compare(s *state.State, n int, here bool, q integrity.Quarantined) error {
-	ad, mark := w.ads[n], chains.On(s).Progress("pub").Mark.Pos
+func (w written) compare(s *open.Layers, n int, here bool, q integrity.Quarantined) error {
+	ad, mark := w.ads[n], markHeight(s)
 	for _, i := range []uint64{0, 39} {
-		values, err := records.On(s).Find(storetest.MH(uint64(n)*40 + i))
+		values, err := records.On(s.State).Find(storetest.MH(uint64(n)*40 + i))
 		gone := ad.removed != 0 && ad.removed <= mark
 		switch {
 		case err != nil && q.LostShare > 0 && (!here || ad.removed != 0):
@@ -239,19 +235,19 @@ func TestDamagedPostingsAreDroppedOnline(t *testing.T) {
 	s := storetest.OpenWith(t, cfg)
 	look := func() {
 		for i := range uint64(400) {
-			if values, err := records.On(s).Find(storetest.MH(i)); err == nil && len(values) == 0 {
+			if values, err := records.On(s.State).Find(storetest.MH(i)); err == nil && len(values) == 0 {
 				t.Fatalf("multihash %d is a miss", i)
 			}
 		}
 	}
 	look()
-	_ = records.On(s).Compact(t.Context()) // the compaction may skip a table that needs no merging
+	_ = records.On(s.State).Compact(t.Context()) // the compaction may skip a table that needs no merging
 	for s.Index.LostShare() == 0 || len(damages(t, s)) > 0 {
 		look()
 	}
 	look()
 	storetest.Write(t, s, storetest.NewChain("other", "prov2").Next("new", "m"), storetest.Content, storetest.MH(1<<40))
-	if values, err := records.On(s).Find(storetest.MH(1 << 40)); err != nil || len(values) != 1 {
+	if values, err := records.On(s.State).Find(storetest.MH(1 << 40)); err != nil || len(values) != 1 {
 		t.Errorf("%v, %v", values, err)
 	}
 }

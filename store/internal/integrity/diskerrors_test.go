@@ -18,13 +18,11 @@ import (
 
 	"github.com/signpost-index/signpost/internal/testutil/slowtest"
 	"github.com/signpost-index/signpost/store"
-	"github.com/signpost-index/signpost/store/internal/chains"
 	"github.com/signpost-index/signpost/store/internal/engine"
 	"github.com/signpost-index/signpost/store/internal/integrity"
 	"github.com/signpost-index/signpost/store/internal/open"
 	"github.com/signpost-index/signpost/store/internal/records"
 	"github.com/signpost-index/signpost/store/internal/rows"
-	"github.com/signpost-index/signpost/store/internal/state"
 	"github.com/signpost-index/signpost/store/internal/storetest"
 )
 
@@ -64,10 +62,10 @@ func storePaths(t *testing.T) []string {
 }
 
 // scrub runs a whole pass, and returns the damage of the rows.
-func scrub(t *testing.T, s *state.State) (damage string, err error) {
+func scrub(t *testing.T, s *open.Layers) (damage string, err error) {
 	var at store.ScrubCursor
 	for {
-		at, damage, err = integrity.On(s).Scrub(t.Context(), at)
+		at, damage, err = integrity.On(s.State).Scrub(t.Context(), at)
 		if err != nil || at.IsZero() {
 			return damage, err
 		}
@@ -119,17 +117,17 @@ func TestAnyDamagedFileIsRepaired(t *testing.T) {
 				_, err = integrity.Quarantine(t.Context(), cfg, aside)
 				storetest.Must(t, err)
 				s = storetest.OpenWith(t, cfg)
-				storetest.Must(t, storetest.Sound(s))
+				storetest.Must(t, storetest.Sound(s.State))
 				mustNotMiss(t, s)
 			})
 		}
 	}
 }
 
-func mustNotMiss(t *testing.T, s *state.State) {
+func mustNotMiss(t *testing.T, s *open.Layers) {
 	t.Helper()
-	for i := range uint64(chains.On(s).Progress("pub").Mark.Pos/10) * 40 {
-		if values, err := records.On(s).Find(storetest.MH(i)); len(values) == 0 && err == nil {
+	for i := range markHeight(s) * 40 {
+		if values, err := records.On(s.State).Find(storetest.MH(i)); len(values) == 0 && err == nil {
 			t.Fatalf("multihash %d: got a miss, want a result or an error", i)
 		}
 	}
@@ -164,11 +162,11 @@ func TestEnvironmentalErrorsDiscardNothing(t *testing.T) {
 // TestEveryReaderReportsUnreadableRows makes reads fail in an open store.
 func TestEveryReaderReportsUnreadableRows(t *testing.T) {
 	ad := storetest.NewChain("other", "prov").Next("0", "m")
-	readers := map[string]func(*state.State){
-		"lookup": func(s *state.State) { _, _ = records.On(s).Find(storetest.MH(0)) },
-		"ingest": func(s *state.State) { _, _ = storetest.TryWrite(s, ad, storetest.Content, storetest.MH(0)) },
-		"scrub":  func(s *state.State) { _, _ = scrub(t, s) },
-		"compaction": func(s *state.State) {
+	readers := map[string]func(*open.Layers){
+		"lookup": func(s *open.Layers) { _, _ = records.On(s.State).Find(storetest.MH(0)) },
+		"ingest": func(s *open.Layers) { _ = storetest.TryWrite(s, ad, storetest.Content, storetest.MH(0)) },
+		"scrub":  func(s *open.Layers) { _, _ = scrub(t, s) },
+		"compaction": func(s *open.Layers) {
 			storetest.Must(t, s.Rows.DeleteRange([]byte("m\xff"), []byte("m\xff\xff"), pebble.NoSync))
 			_ = s.Rows.Compact(t.Context(), []byte{0}, []byte{0xff}, false)
 		},
@@ -209,7 +207,7 @@ func TestScrubReplacesUnreadableLog(t *testing.T) {
 		fault.On()
 		_, err := scrub(t, s)
 		storetest.Must(t, err, s.Close())
-		if got := storetest.Found(t, storetest.OpenWith(t, cfg), storetest.MH(1000)); len(got) != 1 {
+		if got := storetest.Found(t, storetest.OpenWith(t, cfg).State, storetest.MH(1000)); len(got) != 1 {
 			t.Errorf("got %v, want one record", got)
 		}
 	}

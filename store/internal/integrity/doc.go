@@ -2,5 +2,5 @@
 // opened. Check reads all data and verifies that related rows are consistent (verify.go). Quarantine moves
 // damaged parts aside, and the store remembers which postings may have been lost.
 //
-// A running store finds damage with Scrub (scrub.go), and gets lost postings from another store (restore.go).
+// A running store finds damage with Scrub (scrub.go), and tracks which postings it has yet to restore (restore.go).
 package integrity

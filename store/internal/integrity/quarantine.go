@@ -12,13 +12,11 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/libp2p/go-libp2p/core/peer"
 
-	"github.com/signpost-index/signpost/store/internal/chains"
 	"github.com/signpost-index/signpost/store/internal/database"
 	"github.com/signpost-index/signpost/store/internal/engine"
+	"github.com/signpost-index/signpost/store/internal/factlog"
 	"github.com/signpost-index/signpost/store/internal/open"
-	"github.com/signpost-index/signpost/store/internal/roles"
 	"github.com/signpost-index/signpost/store/internal/rows"
-	"github.com/signpost-index/signpost/store/internal/state"
 )
 
 // Quarantine's action depends on what is damaged:
@@ -44,8 +42,8 @@ type Quarantined struct {
 	// 0 to 1, that may be missing until the reprocessing has finished. Both fields are also recorded in the store.
 	Publishers []peer.ID
 	LostShare  float64
-	// GivenUp lists the publishers that the store had handed off, and whose content may now be incomplete. They are not
-	// reprocessed, because another indexer owns them.
+	// GivenUp lists the publishers whose content may now be incomplete, but whose chains the store cannot read again, usually because
+	// it does not own them.
 	GivenUp []peer.ID
 }
 
@@ -191,26 +189,30 @@ func quarantinePostings(ctx context.Context, c engine.Config, q *Quarantined, fo
 	if err != nil {
 		return err
 	}
-	if _, err = Repair(ctx, s); err == nil {
+	if _, err = Repair(ctx, s.State); err == nil {
 		err = markPublishers(s, q)
 	}
 	return errors.Join(err, s.Close())
 }
 
-func markPublishers(s *state.State, q *Quarantined) error {
+func markPublishers(s *open.Layers, q *Quarantined) error {
 	q.LostShare = s.Index.LostShare()
 	if q.LostShare == 0 {
 		return nil
 	}
-	for _, p := range chains.On(s).Publishers() {
-		if a, ok := roles.On(s).Assignment(p); ok && a.Role != rows.RoleOwner {
-			q.GivenUp = append(q.GivenUp, p)
-			continue
+	for _, p := range s.Chains.Publishers() {
+		err := factlog.ErrNotOwner
+		if a, ok := s.Roles.Assignment(p); !ok || a.Role == rows.RoleOwner {
+			err = s.Reader.Resync(p, true)
 		}
-		if err := chains.On(s).AddRevisit(p, rows.Revisit{All: true}); err != nil {
+		switch {
+		case err == nil:
+			q.Publishers = append(q.Publishers, p)
+		case errors.Is(err, factlog.ErrNotOwner) || errors.Is(err, factlog.ErrBusy):
+			q.GivenUp = append(q.GivenUp, p)
+		default:
 			return err
 		}
-		q.Publishers = append(q.Publishers, p)
 	}
 	q.sort()
 	return s.Sync()
@@ -279,7 +281,7 @@ func finishReplacement(c engine.Config) error {
 
 // fillReplacement writes the salvaged publishers, owner roles and policy to a new store. It omits publishers that the
 // old store had handed off or unassigned, because another indexer is responsible for them.
-func fillReplacement(s *state.State, left salvagedRows, q *Quarantined) error {
+func fillReplacement(s *open.Layers, left salvagedRows, q *Quarantined) error {
 	q.Publishers, q.GivenUp = nil, nil
 	var owned []peer.ID
 	for p := range left.publishers() {
@@ -295,17 +297,17 @@ func fillReplacement(s *state.State, left salvagedRows, q *Quarantined) error {
 		if err != nil || rows.CheckAddrs(w.Addrs) != nil {
 			w.Addrs = nil
 		}
-		if err := chains.On(s).SetPublisherAddrs(p, w.Addrs); err != nil {
+		if err := s.Chains.SetPublisherAddrs(p, w.Addrs); err != nil {
 			return err
 		}
 		q.Publishers = append(q.Publishers, p)
 	}
 	q.sort()
-	if err := errors.Join(roles.On(s).Open(owned, time.Now())...); err != nil {
+	if err := errors.Join(s.Roles.Open(owned, time.Now())...); err != nil {
 		return err
 	}
 	if policy := left[rows.KeyPolicy].value; rows.CheckPolicy(policy) == nil {
-		if err := roles.On(s).SetPolicy(policy); err != nil {
+		if err := s.Roles.SetPolicy(policy); err != nil {
 			return err
 		}
 	}

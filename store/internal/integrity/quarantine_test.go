@@ -17,13 +17,11 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/internal/testutil/slowtest"
-	"github.com/signpost-index/signpost/store/internal/chains"
 	"github.com/signpost-index/signpost/store/internal/engine"
 	"github.com/signpost-index/signpost/store/internal/integrity"
 	"github.com/signpost-index/signpost/store/internal/open"
 	"github.com/signpost-index/signpost/store/internal/postings"
 	"github.com/signpost-index/signpost/store/internal/records"
-	"github.com/signpost-index/signpost/store/internal/roles"
 	"github.com/signpost-index/signpost/store/internal/rows"
 	"github.com/signpost-index/signpost/store/internal/storetest"
 )
@@ -49,17 +47,16 @@ func damagedStore(t *testing.T, tables int, damage func(vfs.FS) error) engine.Co
 	if disk == nil {
 		disk = vfs.NewCrashableMem()
 		s, err := open.Store(storetest.Config(disk))
-		storetest.Must(t, err, errors.Join(roles.On(s).Open([]peer.ID{"pub", "held"}, storetest.Time)...),
-			chains.On(s).SetPublisherAddrs("pub", []string{"/dns4/a/tcp/1"}), roles.On(s).SetPolicy([]byte(`{"a":1}`)))
-		_, err = roles.On(s).CloseRoles([]peer.ID{"held"}, storetest.Time)
-		storetest.Must(t, err)
+		storetest.Must(t, err, errors.Join(s.Roles.Open([]peer.ID{"pub", "held"}, storetest.Time)...),
+			s.Chains.SetPublisherAddrs("pub", []string{"/dns4/a/tcp/1"}), s.Roles.SetPolicy([]byte(`{"a":1}`)))
+		storetest.Must(t, s.Roles.CloseRoles([]peer.ID{"held"}, storetest.Time))
 		c := storetest.NewChain("pub", "prov")
 		for i := range uint64(10) {
-			e := storetest.Updating(storetest.Content, records.ProviderUpdate{Extended: storetest.Extended("x")})
+			e := storetest.Content.Extending(storetest.Extended("x"))
 			storetest.Write(t, s, c.Next(fmt.Sprint(i), "m"), e, storetest.MHs(i*40, 40)...)
 		}
 		if tables == allTables {
-			storetest.Must(t, records.On(s).Compact(t.Context()), s.TruncateLog(t.Context(), true))
+			storetest.Must(t, records.On(s.State).Compact(t.Context()), s.TruncateLog(t.Context(), true))
 		}
 		if tables >= rowTables {
 			storetest.Must(t, s.Rows.Flush())
@@ -70,6 +67,11 @@ func damagedStore(t *testing.T, tables int, damage func(vfs.FS) error) engine.Co
 	cfg := storetest.Config(disk.CrashClone(vfs.CrashCloneCfg{}))
 	storetest.Must(t, damage(cfg.FS))
 	return cfg
+}
+
+// markHeight returns the height of the checkpoint of "pub".
+func markHeight(s *open.Layers) uint64 {
+	return storetest.Height(s.Chains.ProgressSummary("pub").Mark.Ad)
 }
 
 func nothing(vfs.FS) error { return nil }
@@ -294,7 +296,7 @@ func TestDamagedPartsAreNamedAndSetAside(t *testing.T) {
 	}
 }
 
-// TestRebuiltIndexReportsUnloggedPostingsAsLost loses the index of a store whose log is still complete. Imports, copies and merges bypass
+// TestRebuiltIndexReportsUnloggedPostingsAsLost loses the index of a store whose log is still complete. Imports and copies bypass
 // the log, so a lookup of their content must not be reported as a miss.
 func TestRebuiltIndexReportsUnloggedPostingsAsLost(t *testing.T) {
 	cfg, loaded := damagedStore(t, noTables, nothing), storetest.MH(1000)
@@ -309,10 +311,10 @@ func TestRebuiltIndexReportsUnloggedPostingsAsLost(t *testing.T) {
 		t.Errorf("got %+v, %v; want all postings lost, and the publisher reprocessed", q, err)
 	}
 	s = storetest.OpenWith(t, cfg)
-	if values, err := records.On(s).Find(loaded); !errors.Is(err, postings.ErrLost) {
+	if values, err := records.On(s.State).Find(loaded); !errors.Is(err, postings.ErrLost) {
 		t.Errorf("loaded content: got %v, %v; want %v", values, err, postings.ErrLost)
 	}
-	if values, err := records.On(s).Find(storetest.MH(0)); len(values) != 1 {
+	if values, err := records.On(s.State).Find(storetest.MH(0)); len(values) != 1 {
 		t.Errorf("logged content: got %v, %v; want one record", values, err)
 	}
 }
@@ -372,20 +374,20 @@ func mustBeAside(t *testing.T, cfg engine.Config, before map[string]string, q in
 func mustFollow(t *testing.T, cfg engine.Config, name string, q integrity.Quarantined) {
 	t.Helper()
 	s := storetest.OpenWith(t, cfg)
-	storetest.Must(t, storetest.Sound(s))
+	storetest.Must(t, storetest.Sound(s.State))
 	if name == "block of rows" || name == "table of rows" || name == "EIO from rows" {
 		return // the assignments that are checked below may have been lost with the damaged rows
 	}
-	if a, ok := roles.On(s).Assignment("pub"); !ok || a.Role != rows.RoleOwner {
+	if a, ok := s.Roles.Assignment("pub"); !ok || a.Role != rows.RoleOwner {
 		t.Errorf("assignment %+v", a)
 	}
-	if got := chains.On(s).PublisherAddrs("pub"); !slices.Equal(got, []string{"/dns4/a/tcp/1"}) {
+	if got := s.Chains.PublisherAddrs("pub"); !slices.Equal(got, []string{"/dns4/a/tcp/1"}) {
 		t.Errorf("addresses %v", got)
 	}
-	if policy, err := roles.On(s).Policy(); err != nil || string(policy) != `{"a":1}` {
+	if policy, err := s.Roles.Policy(); err != nil || string(policy) != `{"a":1}` {
 		t.Errorf("policy %s, %v", policy, err)
 	}
-	mark := chains.On(s).Progress("pub").Mark.Pos
+	mark := markHeight(s)
 	if q.Anew {
 		if mark != 0 || !slices.Contains(q.Publishers, "pub") || !slices.Contains(q.GivenUp, "held") {
 			t.Errorf("mark %d, %+v", mark, q)
@@ -393,12 +395,12 @@ func mustFollow(t *testing.T, cfg engine.Config, name string, q integrity.Quaran
 		return
 	}
 	if q.LostShare > 0 {
-		if w, ok, err := chains.On(s).Revisit("pub"); err != nil || !ok || !w.All || !slices.Contains(q.Publishers, "pub") {
+		if w, ok, err := s.Chains.Revisit("pub"); err != nil || !ok || !w.All || !slices.Contains(q.Publishers, "pub") {
 			t.Errorf("not marked: %+v %v %v", w, ok, err)
 		}
 	}
-	for i := range uint64(mark/10) * 40 {
-		if v, err := records.On(s).Find(storetest.MH(i)); len(v) == 0 && err == nil {
+	for i := range mark * 40 {
+		if v, err := records.On(s.State).Find(storetest.MH(i)); len(v) == 0 && err == nil {
 			t.Fatalf("multihash %d at or below the mark is a miss", i)
 		}
 	}

@@ -8,7 +8,6 @@ import (
 
 	"github.com/signpost-index/signpost/store/internal/database"
 	"github.com/signpost-index/signpost/store/internal/engine"
-	"github.com/signpost-index/signpost/store/internal/exchange"
 	"github.com/signpost-index/signpost/store/internal/rows"
 	"github.com/signpost-index/signpost/store/internal/state"
 )
@@ -32,7 +31,7 @@ const (
 //
 // A pass reads the regions of the postings, then the rows, and then the log. Unlike Check, it holds
 // no snapshot between calls, so it cannot compare related rows.
-func (c Store) Scrub(ctx context.Context, at exchange.ScrubCursor) (next exchange.ScrubCursor, damagedRows string, err error) {
+func (c Store) Scrub(ctx context.Context, at ScrubCursor) (next ScrubCursor, damagedRows string, err error) {
 	err = c.s.UntilFailure(ctx, "scrub store", func(ctx context.Context) (err error) {
 		if at.Region < regions {
 			next.Region = max(at.Region, 0) + 1
@@ -81,3 +80,12 @@ func (c Store) scrubRows(ctx context.Context, from []byte) (next []byte, damage 
 	}
 	return next, "", err
 }
+
+// ScrubCursor is a point in a pass over the whole store. The zero value is its start.
+type ScrubCursor struct {
+	Region int    `json:",omitzero"`  // the number of regions of the postings that are done
+	Row    []byte `json:",omitempty"` // the key of the next row, once all regions are done
+}
+
+// IsZero reports whether c is the start of a pass.
+func (c ScrubCursor) IsZero() bool { return c.Region == 0 }

@@ -7,7 +7,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/sstable"
 
 	"github.com/signpost-index/signpost/store/internal/database"
-	"github.com/signpost-index/signpost/store/internal/state"
+	"github.com/signpost-index/signpost/store/internal/open"
 	"github.com/signpost-index/signpost/store/internal/storetest"
 )
 
@@ -20,9 +20,9 @@ func TestDamagedMetadataOfRowsIsFound(t *testing.T) {
 		"filter":     func(l *sstable.Layout) uint64 { return l.Filter[0].Offset },
 		"footer":     func(l *sstable.Layout) uint64 { return l.Footer.Offset + l.Footer.Length - 8 },
 	}
-	finders := map[string]func(*testing.T, *state.State) bool{
-		"check": func(t *testing.T, s *state.State) bool { return len(damages(t, s)) > 0 },
-		"scrub": func(t *testing.T, s *state.State) bool {
+	finders := map[string]func(*testing.T, *open.Layers) bool{
+		"check": func(t *testing.T, s *open.Layers) bool { return len(damages(t, s)) > 0 },
+		"scrub": func(t *testing.T, s *open.Layers) bool {
 			damage, err := scrub(t, s)
 			storetest.Must(t, err)
 			return damage != ""

@@ -102,42 +102,27 @@ func rowChecker[K, V any](
 
 // checkerFor returns the function that checks the rows of a prefix.
 func (v *verifier) checkerFor(prefix byte) func(k, value []byte) error {
-	if v.s.Config.Segments && slices.Contains(factlog.Prefixes, prefix) {
+	if slices.Contains(factlog.Prefixes, prefix) {
 		return v.logs.CheckRow
 	}
 	checks := map[byte]func(k, value []byte) error{
-		rows.PrefixConversion:    rows.CheckConversionRow,
-		rows.PrefixAbove:         v.checkChainRow,
-		rows.PrefixPending:       v.checkChainRow,
-		rows.PrefixScan:          v.checkChainRow,
-		rows.PrefixAgain:         v.checkChainRow,
-		rows.PrefixContext:       rowChecker(rows.ParseHashKey, rows.DecodeID, v.checkContext),
-		rows.PrefixRecord:        v.checkRecord,
-		rows.PrefixGeneration:    v.checkGeneration,
-		rows.PrefixDead:          rowChecker(rows.ParseIDKey, rows.DecodeCount, v.countDead),
-		rows.PrefixExtended:      v.checkExtended,
-		rows.PrefixLedger:        rowChecker(rows.ParseHashKey, rows.Decode[rows.Ledger], v.checkLedger),
-		rows.PrefixNumber:        rowChecker(rows.ParsePeerKey, rows.Decode[rows.Number], v.checkNumber),
-		rows.PrefixPeer:          rowChecker(rows.ParseNumberKey, rows.DecodePeer, v.checkPeerNumber),
-		rows.PrefixProgress:      rowChecker(rows.ParsePeerKey, rows.Decode[rows.Progress], v.checkCounters),
-		rows.PrefixProvider:      rowChecker(rows.ParsePeerKey, rows.Decode[rows.Provider]),
-		rows.PrefixPublisher:     rowChecker(rows.ParsePeerKey, rows.Decode[rows.Publisher]),
-		rows.PrefixAnnounced:     rowChecker(rows.ParsePeerKey, rows.Decode[rows.Announced]),
-		rows.PrefixAssignment:    rowChecker(rows.ParsePeerKey, rows.Decode[rows.Assignment]),
-		rows.PrefixState:         rowChecker(rows.ParsePeerKey, rows.Decode[rows.PublisherState]),
-		rows.PrefixRevisit:       rowChecker(rows.ParsePeerKey, rows.Decode[rows.Revisit]),
-		rows.PrefixPlaces:        rowChecker(rows.ParsePeerKey, rows.Decode[rows.Runs]),
-		rows.PrefixRegistered:    rowChecker(rows.ParsePeerKey, rows.Decode[rows.Registered]),
-		rows.PrefixPassedRemoval: func(_, _ []byte) error { return nil },
-		rows.PrefixTombstone:     func(_, _ []byte) error { return nil }, // obsolete
-		rows.PrefixLeans:         func(k, _ []byte) error { _, _, err := rows.ParseLeansKey(k); return err },
-		rows.PrefixRemoved:       func(k, _ []byte) error { _, err := rows.ParseNumberKey(prefix, k); return err },
-		rows.PrefixRenumbered:    rowChecker(rows.ParsePeerKey, rows.Decode[rows.Number]),
-		rows.PrefixCursor: func(k, value []byte) error {
-			_, _, err := rows.ParsePeerPosKey(prefix, k)
-			_, verr := rows.Decode[rows.Cursor](value)
-			return errors.Join(err, verr)
-		},
+		rows.PrefixConversion: rows.CheckConversionRow,
+		rows.PrefixContext:    rowChecker(rows.ParseHashKey, rows.DecodeID, v.checkContext),
+		rows.PrefixRecord:     v.checkRecord,
+		rows.PrefixGeneration: v.checkGeneration,
+		rows.PrefixDead:       rowChecker(rows.ParseIDKey, rows.DecodeCount, v.countDead),
+		rows.PrefixExtended:   v.checkExtended,
+		rows.PrefixNumber:     rowChecker(rows.ParsePeerKey, rows.Decode[rows.Number], v.checkNumber),
+		rows.PrefixPeer:       rowChecker(rows.ParseNumberKey, rows.DecodePeer, v.checkPeerNumber),
+		rows.PrefixProgress:   rowChecker(rows.ParsePeerKey, rows.Decode[rows.Progress]),
+		rows.PrefixProvider:   rowChecker(rows.ParsePeerKey, rows.Decode[rows.Provider]),
+		rows.PrefixPublisher:  rowChecker(rows.ParsePeerKey, rows.Decode[rows.Publisher]),
+		rows.PrefixAnnounced:  rowChecker(rows.ParsePeerKey, rows.Decode[rows.Announced]),
+		rows.PrefixAssignment: rowChecker(rows.ParsePeerKey, rows.Decode[rows.Assignment]),
+		rows.PrefixState:      rowChecker(rows.ParsePeerKey, rows.Decode[rows.PublisherState]),
+		rows.PrefixRegistered: rowChecker(rows.ParsePeerKey, rows.Decode[rows.Registered]),
+		rows.PrefixRemoved:    func(k, _ []byte) error { _, err := rows.ParseNumberKey(prefix, k); return err },
+		rows.PrefixRenumbered: rowChecker(rows.ParsePeerKey, rows.Decode[rows.Number]),
 	}
 	if check := checks[prefix]; check != nil {
 		return check
@@ -164,66 +149,6 @@ func (v *verifier) checkPeerNumber(_ []byte, n uint32, _ peer.ID) error {
 		return corruptf("peer number %d was never allocated", n)
 	}
 	return nil
-}
-
-// checkCounters checks that the counters in a publisher's progress match the actual numbers of rows.
-func (v *verifier) checkCounters(_ []byte, pub peer.ID, w rows.Progress) error {
-	if v.s.Config.Segments {
-		return nil // the counters are derived from the log
-	}
-	for _, prefix := range rows.Counted {
-		want, n, key := *w.Count(prefix), uint64(0), rows.PeerKey(prefix, pub)
-		err := engine.ScanPrefix(v.r, key, func(_, _ []byte) error { n++; return nil })
-		if err == nil && n > 0 && n != want {
-			err = v.report(key, corruptf("%d rows, progress counts %d", n, want))
-		}
-		if err != nil {
-			return err
-		}
-		if n == 0 && want > 0 {
-			return corruptf("the stored count is %d for rows with prefix %q, but there are no such rows", want, prefix)
-		}
-	}
-	return nil
-}
-
-// progress returns a publisher's progress row, and reports corruption if it is missing.
-func (v *verifier) progress(pub peer.ID) (rows.Progress, error) {
-	w, ok, err := engine.Get[rows.Progress](v.r, pub)
-	if err == nil && !ok {
-		err = corruptf("the publisher has no progress row")
-	}
-	return w, err
-}
-
-// checkChainRow checks a row that describes an ad (completed, pending or queued for reprocessing) or a chain walk. An
-// ad that is queued for reprocessing must not also be pending. All other rows must be above the publisher's progress
-// mark.
-func (v *verifier) checkChainRow(k, value []byte) error {
-	pub, pos, err := rows.ParsePeerPosKey(k[0], k)
-	if err != nil {
-		return err
-	}
-	w, err := v.progress(pub)
-	if err != nil {
-		return err
-	}
-	if k[0] == rows.PrefixScan {
-		_, err = rows.Decode[rows.Scan](value)
-	} else {
-		_, err = rows.DecodeAd(k, value)
-	}
-	if err == nil && k[0] != rows.PrefixAgain && pos <= w.Mark.Pos {
-		err = corruptf("position %d must be above the progress mark at %d", pos, w.Mark.Pos)
-	}
-	if err != nil || k[0] != rows.PrefixAgain {
-		return err
-	}
-	pending, err := engine.Has(v.r, rows.PeerPosKey(rows.PrefixPending, pub, pos))
-	if err == nil && pending {
-		err = corruptf("is also pending")
-	}
-	return err
 }
 
 // checkContext checks that a context row points to a record with the same provider and context ID.
@@ -323,11 +248,6 @@ func (v *verifier) checkExtended(k, value []byte) error {
 	_, _, err := rows.ParseContextKey(rows.PrefixExtended, k)
 	_, verr := rows.Decode[rows.Extended](value)
 	return errors.Join(err, verr)
-}
-
-func (v *verifier) checkLedger(_ []byte, _ uint32, w rows.Ledger) error {
-	_, err := v.s.Peers.Name(v.r, w.Publisher)
-	return err
 }
 
 func (v *verifier) checkNumber(_ []byte, p peer.ID, n rows.Number) error {

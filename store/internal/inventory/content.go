@@ -1,6 +1,7 @@
 package inventory
 
 import (
+	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/store/internal/engine"
@@ -65,20 +66,35 @@ func (c Store) Counts() (publishers, pendingAds int) {
 	return publishers, pendingAds
 }
 
-// Unfinished reports whether a publisher has advertisements that are waiting to be applied or reprocessed.
-func (c Store) Unfinished(publisher peer.ID) bool { return c.s.Known(publisher).Unfinished() }
-
 // ProviderVersion returns a number that changes when a provider is added or removed, or gets another publisher.
 func (c Store) ProviderVersion() uint64 { return c.s.ProviderVersions.Current() }
 
-// Retrying reports whether single advertisements of a publisher, whose content is missing, are being reprocessed.
-//
-// A request for single advertisements is deleted once they are queued, whereas other
-// requests remain until the queue is empty.
+// Retrying reports whether advertisements at or below a publisher's checkpoint are waiting to be fetched again. It overlooks such work
+// while newer work is waiting too, which the reports show anyway.
 func (c Store) Retrying(publisher peer.ID) bool {
-	if c.s.Logs != nil {
-		return c.s.Logs.IsRetrying(publisher)
-	}
-	p := c.s.Known(publisher)
-	return len(p.Requests.Ads) > 0 || p.Progress.Again > 0 && p.Requests.IsEmpty()
+	head := c.reader.Logs.Head(publisher)
+	isWaiting := head.Reading.NeedsHead || head.Queued[rows.Unread]+head.Queued[rows.Unstored] > 0
+	return isWaiting && !head.Refill && head.Reading.Checkpoint.Defined() && head.Reading.Checkpoint == head.Reading.Newest
+}
+
+// EstimatedHeight returns a publisher's checkpoint and its height. isEstimate is true if the log lacks the older part of the chain.
+func (c Store) EstimatedHeight(publisher peer.ID) (mark cid.Cid, height uint64, isEstimate bool) {
+	w := c.s.Known(publisher).Progress
+	return w.Mark.Ad, w.Height, c.reader.Reading(publisher).IsPartial
+}
+
+// Quota returns the store's disk quota.
+func (c Store) Quota() engine.Quota { return c.s.Quota }
+
+// SetFreezeReason durably replaces the reason for which the store is frozen. It does nothing if the store is not frozen.
+func (c Store) SetFreezeReason(why string) error {
+	return c.s.Administer("change the reason of the freeze", func() error {
+		return c.s.UpdateWithoutPuts(func(t *state.Tx) error {
+			if !t.Committed().Frozen() {
+				return nil
+			}
+			since, _ := t.Committed().LastFreeze()
+			return t.Freeze(since, rows.CutReason(why))
+		})
+	})
 }

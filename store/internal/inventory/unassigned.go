@@ -8,7 +8,6 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/store/internal/engine"
-	"github.com/signpost-index/signpost/store/internal/exchange"
 	"github.com/signpost-index/signpost/store/internal/records"
 	"github.com/signpost-index/signpost/store/internal/rows"
 	"github.com/signpost-index/signpost/store/internal/state"
@@ -18,27 +17,32 @@ import (
 // method whenever it reads the store's roles, so the method's cost must be bounded.
 const maxExamined = 20_000
 
-// maxSampled is the number of a provider's records in which eachProvider looks for content. A provider can have millions of tombstones.
+// maxSampled is the number of a provider's records in which eachProvider looks for content.
 const maxSampled = 16
+
+// Unassigned describes content that lookups return although its publisher is not assigned to the store. Both lists are
+// sorted.
+type Unassigned struct {
+	Publishers []peer.ID // publishers that are not assigned to the store
+	Relayed    []peer.ID // providers with records stored for a storetheindex daemon
+}
 
 // Unassigned reports the content whose publishers are not assigned to the store. It ignores peers that isAllowed
 // rejects, because lookups do not return their content. It reads a few records of each provider.
 //
-// It looks for content whose publisher is not assigned to this store, either as owner or as former owner. The main
-// check lists the unassigned publishers that have a nonzero multihash count. It skips a publisher after Store.Release,
-// because other indexers have their content.
+// The main check lists the publishers without a role that have a nonzero multihash count and any item.
 //
 // In case the counts are wrong, Unassigned also checks the publisher of one record per provider. This sample can miss a
 // publisher, but it does detect a store that has content and no assignments at all.
-func (c Store) Unassigned(ctx context.Context, allowed func(peer.ID) bool) (u exchange.Unassigned, err error) {
-	u.Publishers = c.publishers(func(p *state.Publisher) bool { return mayBeUnassigned(p) && !isReleased(p) })
-	u.Publishers = slices.DeleteFunc(u.Publishers, func(id peer.ID) bool { return !allowed(id) })
+func (c Store) Unassigned(ctx context.Context, allowed func(peer.ID) bool) (u Unassigned, err error) {
+	u.Publishers = c.publishers(func(p *state.Publisher) bool { return !p.Assignment.HasRole() && p.Progress.Multihashes > 0 })
+	u.Publishers = slices.DeleteFunc(u.Publishers, func(id peer.ID) bool { return !allowed(id) || !c.hasItems(id) })
 	err = c.eachProvider(ctx, maxExamined, func(provider, publisher peer.ID, relayed bool) {
 		switch {
 		case !allowed(provider):
 		case relayed:
 			u.Relayed = append(u.Relayed, provider)
-		case !hasRole(c.s.Known(publisher)):
+		case !c.s.Known(publisher).Assignment.HasRole():
 			u.Publishers = append(u.Publishers, publisher)
 		}
 	})
@@ -46,6 +50,12 @@ func (c Store) Unassigned(ctx context.Context, allowed func(peer.ID) bool) (u ex
 	slices.Sort(u.Publishers)
 	u.Publishers = slices.Compact(u.Publishers)
 	return u, err
+}
+
+// hasItems reports whether the store has the postings of any item of a publisher.
+func (c Store) hasItems(publisher peer.ID) bool {
+	hasLocal := func(s rows.Segment) bool { return s.Local.N > 0 }
+	return c.reader.Logs.Head(publisher).IsUnnamed || slices.ContainsFunc(c.reader.Logs.UnsortedSegments(publisher), hasLocal)
 }
 
 // eachProvider calls fn for each provider that lookups can find, among as many as the limit allows. It passes the provider and the

@@ -97,3 +97,6 @@ func (p *pieces) decode(b []byte) (rest []byte, ok bool) {
 	}
 	return b, ok
 }
+
+// Span is a range of hashes, as its first and its last 64-bit prefix.
+type Span = [2]uint64

@@ -17,13 +17,9 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/internal/content/facts"
-	"github.com/signpost-index/signpost/store/internal/apply"
 	"github.com/signpost-index/signpost/store/internal/engine"
-	"github.com/signpost-index/signpost/store/internal/exchange"
-	"github.com/signpost-index/signpost/store/internal/open"
 	"github.com/signpost-index/signpost/store/internal/reconcile"
 	"github.com/signpost-index/signpost/store/internal/records"
-	"github.com/signpost-index/signpost/store/internal/rows"
 	"github.com/signpost-index/signpost/store/internal/state"
 	"github.com/signpost-index/signpost/store/internal/storetest"
 )
@@ -73,59 +69,12 @@ func (w workload) ad(height, length uint64) reconcile.Advertisement {
 	return ad
 }
 
-// benchStore makes the calls that package ingest makes for a format. pos is the position that the old format gives the advertisement, or
-// the first of them.
-type benchStore interface {
-	record(ads []reconcile.Advertisement, pos uint64, isFirst, isLast bool) error
-	apply(ad reconcile.Advertisement, height, pos uint64, isSuperseded bool) error
-}
-
-type oldStore struct{ s *state.State }
-
-func (o oldStore) record(ads []reconcile.Advertisement, pos uint64, isFirst, isLast bool) error {
-	batch := exchange.WalkBatch{Publisher: benchPeer, Check: func() error { return nil }}
-	for i, ad := range ads {
-		walked := exchange.WalkedAd{Ad: ad.CID, Prev: ad.Previous, Pos: pos - uint64(i)}
-		if ad.Kind == facts.Removal {
-			walked.Removal = &exchange.Removal{Provider: ad.Provider, ContextID: ad.ContextID, Addrs: ad.Addrs}
-		}
-		batch.Ads = append(batch.Ads, walked)
-	}
-	if !isFirst {
-		batch.PreviousPos = pos
-	}
-	if !isLast {
-		batch.Cursor = &exchange.WalkCursor{Next: ads[len(ads)-1].Previous, Pos: pos - uint64(len(ads))}
-	}
-	_, err := apply.WalksOn(o.s).Record(batch)
-	return err
-}
-
-func (o oldStore) apply(ad reconcile.Advertisement, height, pos uint64, isSuperseded bool) (err error) {
-	w := records.Ad{
-		AdRef:     rows.AdRef{Ad: ad.CID, Prev: ad.Previous, Pos: rows.Position(pos)},
-		Publisher: benchPeer, Provider: ad.Provider, ContextID: ad.ContextID, Metadata: ad.Metadata,
-	}
-	if isSuperseded {
-		_, err = storetest.TryWrite(o.s, w, records.Effect{Verdict: rows.Superseded})
-	} else {
-		effect := storetest.Updating(storetest.Content, records.ProviderUpdate{Addrs: ad.Addrs})
-		_, err = storetest.TryWrite(o.s, w, effect, storetest.MH(height))
-	}
-	return err
-}
-
-type newStore struct{ *reconcile.Reader }
-
-func (r newStore) record(ads []reconcile.Advertisement, _ uint64, isFirst, _ bool) error {
+func benchRecord(r *reconcile.Reader, ads []reconcile.Advertisement, isFirst bool) error {
 	_, err := r.Record(reconcile.Walk{Publisher: benchPeer, Ads: ads, FromHead: isFirst})
 	return err
 }
 
-func (r newStore) apply(ad reconcile.Advertisement, height, _ uint64, isSuperseded bool) error {
-	if isSuperseded {
-		return nil
-	}
+func benchUpload(r *reconcile.Reader, ad reconcile.Advertisement, height uint64) error {
 	u, err := r.Begin(benchPeer, ad.CID)
 	if err != nil {
 		return err
@@ -138,38 +87,37 @@ func (r newStore) apply(ad reconcile.Advertisement, height, _ uint64, isSupersed
 }
 
 // readBacklog walks the whole chain, and then applies its additions from oldest to newest.
-func (w workload) readBacklog(b *testing.B, s benchStore, length uint64) {
-	base := 1<<32 - length
+func (w workload) readBacklog(b *testing.B, r *reconcile.Reader, length uint64) {
 	for height := length; height > 0; {
 		top := height
 		var ads []reconcile.Advertisement
 		for ; height > 0 && len(ads) < walkBatch; height-- {
 			ads = append(ads, w.ad(height, length))
 		}
-		storetest.Must(b, s.record(ads, base+top, top == length, height == 0))
+		storetest.Must(b, benchRecord(r, ads, top == length))
 	}
 	for height := uint64(1); height <= length; height++ {
-		if ad := w.ad(height, length); ad.Kind == facts.Addition {
-			storetest.Must(b, s.apply(ad, height, base+height, w.isRemoved))
+		if ad := w.ad(height, length); !w.isRemoved {
+			storetest.Must(b, benchUpload(r, ad, height))
 		}
 	}
 }
 
 // readLive applies each advertisement in a walk of its own.
-func (w workload) readLive(b *testing.B, s benchStore, length uint64, wait func(time.Duration)) {
+func (w workload) readLive(b *testing.B, r *reconcile.Reader, length uint64, wait func(time.Duration)) {
 	for height := uint64(1); height <= length; height++ {
 		ad := w.ad(height, length)
 		wait(10 * time.Second)
-		storetest.Must(b, s.record([]reconcile.Advertisement{ad}, height<<32, true, true))
+		storetest.Must(b, benchRecord(r, []reconcile.Advertisement{ad}, true))
 		wait(100 * time.Millisecond)
 		if ad.Kind == facts.Addition {
-			storetest.Must(b, s.apply(ad, height, height<<32, false))
+			storetest.Must(b, benchUpload(r, ad, height))
 		}
 	}
 }
 
-// BenchmarkRows reports the compacted size of the rows, and the CPU time, for each advertisement. It compares the format without logs, a
-// reader, and an owner that has followed that reader and so does not have the items. With -v, it also logs the bytes of each kind of row.
+// BenchmarkRows reports the compacted size of the rows, and the CPU time, for each advertisement. It compares a reader
+// with an owner that has followed that reader and so does not have the items. With -v, it also logs the bytes of each kind of row.
 func BenchmarkRows(b *testing.B) {
 	for _, w := range workloads {
 		for _, mode := range []string{"backlog", "live"} {
@@ -180,30 +128,24 @@ func BenchmarkRows(b *testing.B) {
 
 func benchRows(b *testing.B, w workload, isLive bool) {
 	length := *benchAds
-	old := storetest.OpenWith(b, engine.Config{Dir: b.TempDir()})
 	s, reader := storetest.OpenReader(b, engine.Config{Dir: b.TempDir()})
 	ownerState, owner := storetest.OpenReader(b, engine.Config{Dir: b.TempDir()})
 
-	// Only the log's clock skips the waits. The old format's times therefore compress better than they would, which favors it.
+	// Only the log's clock skips the waits.
 	rng, skipped := rand.New(rand.NewPCG(1, 1)), time.Duration(0)
 	reader.Logs.Now = func() time.Time { return time.Now().Add(skipped) }
 	wait := func(limit time.Duration) {
 		s.BetweenTransactions(func() { skipped += time.Duration(rng.Int64N(int64(limit))) })
 	}
-	cpuOf := func(store benchStore, s *state.State) float64 {
-		runtime.GC()
-		start := cpuTime(b)
-		if isLive {
-			w.readLive(b, store, length, wait)
-		} else {
-			w.readBacklog(b, store, length)
-		}
-		storetest.Must(b, s.Sync(), s.EmptyLog(b.Context()))
-		return float64((cpuTime(b) - start).Microseconds()) / float64(length)
+	runtime.GC()
+	start := cpuTime(b)
+	if isLive {
+		w.readLive(b, reader, length, wait)
+	} else {
+		w.readBacklog(b, reader, length)
 	}
-	oldCPU := cpuOf(oldStore{old}, old)
-	oldBytes := compactedRows(b, "old", old)
-	newCPU := cpuOf(newStore{reader}, s)
+	storetest.Must(b, s.Sync(), s.EmptyLog(b.Context()))
+	cpu := float64((cpuTime(b) - start).Microseconds()) / float64(length)
 	for more := true; more; {
 		entries, err := reader.Logs.EntriesBeyond(benchPeer, owner.Logs.Lengths(benchPeer), walkBatch)
 		storetest.Must(b, err)
@@ -211,18 +153,10 @@ func benchRows(b *testing.B, w workload, isLive bool) {
 		storetest.Must(b, err)
 		more = len(entries) > 0
 	}
-	if got, want := s.CurrentCounts().Postings, old.CurrentCounts().Postings; got != want {
-		b.Fatalf("the reader has %d postings, and the old format %d", got, want)
-	}
-	newBytes := compactedRows(b, "reader", s)
 	b.ReportMetric(0, "ns/op")
-	b.ReportMetric(oldBytes, "B-old")
-	b.ReportMetric(newBytes, "B-reader")
-	b.ReportMetric(newBytes/oldBytes, "B-ratio")
+	b.ReportMetric(compactedRows(b, "reader", s), "B-reader")
 	b.ReportMetric(compactedRows(b, "owner", ownerState), "B-owner")
-	b.ReportMetric(oldCPU, "CPU-us-old")
-	b.ReportMetric(newCPU, "CPU-us-reader")
-	b.ReportMetric(newCPU/oldCPU, "CPU-ratio")
+	b.ReportMetric(cpu, "CPU-us-reader")
 }
 
 // compactedRows compacts a store, and returns the bytes of its rows for each advertisement.
@@ -254,9 +188,8 @@ func BenchmarkOpen(b *testing.B) {
 	for _, length := range []uint64{1000, *benchAds} {
 		b.Run(fmt.Sprint("ads=", length), func(b *testing.B) {
 			cfg := engine.Config{Dir: b.TempDir()}
-			s, reader, err := open.Segments(cfg)
-			storetest.Must(b, err)
-			workloads[0].readBacklog(b, newStore{reader}, length)
+			s, reader := storetest.OpenReader(b, cfg)
+			workloads[0].readBacklog(b, reader, length)
 			heapWhenDone := heapBytes()
 			storetest.Must(b, s.Close())
 

@@ -45,9 +45,11 @@ func (t *tx) advanceCheckpoint() {
 func (t *tx) setCheckpoint(ad cid.Cid, at facts.Position) {
 	reading := &t.Head.Reading
 	height := reading.Height + 1 // neither the advertisements that follow an older walk nor those in a gap have been counted
-	if newest := t.placeOf(reading.Newest); at.Seen == newest.Seen && t.Head.Queued[rows.Unread] == 0 {
+	newest := t.placeOf(reading.Newest)
+	_, isInherited := rows.LedgerOf(at) // the distance between two inherited positions is not a number of advertisements
+	if isSameWalk := at == newest || at.Seen == newest.Seen && !isInherited; isSameWalk && t.Head.Queued[rows.Unread] == 0 {
 		all := reading.InheritedHeight + t.Head.Ads
-		height = all - min(uint64(at.Below-newest.Below), all)
+		height = all - min(at.Below-newest.Below, all)
 	}
 	reading.Checkpoint, reading.CheckpointTime, reading.Height = ad, time.Now().Round(0), height
 }

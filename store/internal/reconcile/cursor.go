@@ -61,16 +61,16 @@ func (r *Reader) MayHaveContentBelow(publisher peer.ID, at facts.Position) bool 
 	return err != nil || len(oldest) == 0 || oldest[len(oldest)-1].Position != at
 }
 
-// TakeOver makes walks end at the advertisement at which another indexer has stopped, and which has the given height. It does nothing if
-// the log has read any of the chain, because the advertisements up to that point may remove its content.
-func (r *Reader) TakeOver(publisher peer.ID, ad cid.Cid, height uint64) error {
+// TakeOver makes walks end at the advertisement at which another indexer has stopped. It does nothing if the log has read any of the
+// chain, because the advertisements up to that point may remove its content.
+func (r *Reader) TakeOver(publisher peer.ID, ad cid.Cid) error {
 	if err := rows.CheckCID("advertisement", ad); err != nil {
 		return err
 	}
 	return r.update("take over", publisher, func(t *tx) error {
 		if t.Head.Ads == 0 && t.Head.Reset == 0 && !t.Head.IsConverted {
 			t.exclude(ad)
-			t.Head.Reading.Height, t.Head.Reading.InheritedHeight = height, height
+			t.Head.Reading.Height, t.Head.Reading.InheritedHeight = 0, 0 // the height of that point is unknown
 		}
 		return nil
 	})

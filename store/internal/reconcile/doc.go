@@ -1,6 +1,6 @@
 // Package reconcile is the part of the reader that runs inside the store's transactions. It turns the advertisements that package ingest
 // has fetched into entries of the publisher's log, and compares the log with the chain one context at a time: it stores the additions that
-// no removal follows, kills the items that a removal follows, and corrects the metadata (rule 1 in doc/engineers/segments.md).
+// no removal follows, kills the items that a removal follows, and corrects the metadata (rule 1 in doc/engineers/replication.md).
 //
 // It never asks why work is due. A first sync, a fork, a closed gap, a thaw and a resync differ only in what the log's tables say.
 //

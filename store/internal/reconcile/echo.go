@@ -84,7 +84,7 @@ func (t *tx) retractEcho(a *factlog.Ad) {
 	if !t.Head.HasSynthetic {
 		return
 	}
-	bottom := facts.Position{Seen: t.Head.Reset + 1, Below: math.MaxInt32}
+	bottom := facts.Position{Seen: t.Head.Reset + 1, Below: math.MaxInt64} // without a Reset, that is below all migrated items too
 	if echo := t.Ad(a.ID.Synthetic()); echo.Read && bottom.Before(echo.Position) {
 		t.Write(facts.Entry{Op: facts.Read, Ad: echo.ID, Kind: echo.Kind, Context: echo.Context, Position: bottom})
 	}

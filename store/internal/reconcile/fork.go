@@ -23,7 +23,7 @@ func (t *tx) noteFork(a *factlog.Ad, previous cid.Cid) {
 	if previous.Defined() && previous == reading.Newest || t.Head.Queued[rows.Unread]+t.Head.Queued[rows.Unstored] == 0 {
 		return
 	}
-	branch := rows.Interval{After: t.placeOf(previous), Last: facts.Position{Seen: a.Position.Seen, Below: math.MaxUint32}}
+	branch := rows.Interval{After: t.placeOf(previous), Last: facts.Position{Seen: a.Position.Seen, Below: math.MaxUint64}}
 	if !branch.After.Before(branch.Last) {
 		return
 	}

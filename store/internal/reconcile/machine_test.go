@@ -34,7 +34,7 @@ type machine struct {
 func openMachine(t *testing.T, fs *vfs.MemFS, tuning engine.Tuning) *machine {
 	breakable, broken := storetest.Breakable(fs)
 	cfg := storetest.Config(breakable)
-	cfg.Segments, cfg.StepAds, cfg.SegmentBytes = true, tuning.StepAds, tuning.SegmentBytes
+	cfg.StepAds, cfg.SegmentBytes = tuning.StepAds, tuning.SegmentBytes
 	cfg.HealMin, cfg.HealMax = time.Millisecond, time.Millisecond
 	s := state.New(engine.New(cfg))
 	s.Reclaims = engine.NewTask("", nil)

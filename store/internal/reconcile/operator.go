@@ -9,6 +9,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/internal/content/facts"
+	"github.com/signpost-index/signpost/internal/content/rejected"
 	"github.com/signpost-index/signpost/internal/content/segment"
 	"github.com/signpost-index/signpost/store/internal/factlog"
 	"github.com/signpost-index/signpost/store/internal/records"
@@ -110,6 +111,22 @@ func (r *Reader) Requeue(publisher peer.ID, ad cid.Cid) error {
 		t.requeue(a, ad)
 		return nil
 	})
+}
+
+// RequeueAll calls Requeue for each advertisement that has a waiver. rejected.ByPolicy stands for all that the policy has rejected.
+func (r *Reader) RequeueAll(publisher peer.ID, ads []cid.Cid) error {
+	for _, ad := range ads {
+		var err error
+		if ad == rejected.ByPolicy {
+			_, err = r.Readmit(context.Background(), publisher, rejected.ConcernsPolicy)
+		} else {
+			err = r.Requeue(publisher, ad)
+		}
+		if err != nil && !errors.Is(err, ErrNotWaived) {
+			return err
+		}
+	}
+	return nil
 }
 
 func (t *tx) requeue(a *factlog.Ad, ad cid.Cid) {

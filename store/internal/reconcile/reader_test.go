@@ -48,7 +48,7 @@ func (m *machine) storeQuickly(c *chain) {
 				a := tx.Ad(m.s.KeySecret.AdID(waiting.CID))
 				id, err := tx.Rows.NewID()
 				tx.WriteItem(facts.Entry{Op: facts.Stored, Ad: a.ID, Context: a.Context, Position: a.Position, Source: a.ID}, id)
-				tx.Fail(errors.Join(err, records.AddItem(tx.Rows, c.publisher, a.Body, id, 0)))
+				tx.Fail(errors.Join(err, records.AddItem(tx.Rows, c.publisher, a.Body, tx.Clock(), id, 0)))
 			}
 			return nil
 		})

@@ -98,6 +98,16 @@ func (r *Reader) StatusIn(publisher peer.ID, ad cid.Cid) (st Status, err error) 
 	return st, err
 }
 
+// ItemsOf returns the names of an advertisement's live items, or nil if the log cannot be read. The simulator uses them to check reports.
+func (r *Reader) ItemsOf(publisher peer.ID, ad cid.Cid) (names []segment.Name) {
+	_ = r.view("read the items of an advertisement of", publisher, func(t *tx) {
+		for _, item := range t.Ad(t.id(ad)).Items {
+			names = append(names, item.Name)
+		}
+	})
+	return names
+}
+
 func (t *tx) statusOf(a *factlog.Ad) Status {
 	outcome, reason := t.outcomeOf(a)
 	st := Status{Publisher: t.Publisher(), Outcome: outcome, Reason: reason, Time: a.Time.Wall(), Trouble: a.Trouble()}

@@ -108,7 +108,7 @@ func (u *Upload) Put(mhs []multihash.Multihash) error {
 			return err
 		}
 		u.hasPut = true
-		n, err := records.PutAndShare(s, u.publisher, u.row.Record, mhs, u.buffer.Add)
+		n, err := records.PutPostings(s, u.publisher, u.row.Record, mhs, u.buffer.Add)
 		u.row.Multihashes += n
 		return err
 	})
@@ -199,7 +199,7 @@ func (t *tx) store(a *factlog.Ad, upload rows.Upload, buffer *spool.Buffer) erro
 		t.Rows.After(func() { buffer.Commit(name, body) })
 	}
 	t.added += upload.Multihashes
-	return records.AddItem(t.Rows, t.Publisher(), body, upload.Record, upload.Multihashes)
+	return records.AddItem(t.Rows, t.Publisher(), body, t.Clock(), upload.Record, upload.Multihashes)
 }
 
 // currentMetadata returns the metadata of the newest advertisement of an addition's context, and that advertisement. If this store does

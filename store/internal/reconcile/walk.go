@@ -10,7 +10,6 @@ import (
 
 	"github.com/signpost-index/signpost/internal/content/facts"
 	"github.com/signpost-index/signpost/store/internal/engine"
-	"github.com/signpost-index/signpost/store/internal/exchange"
 	"github.com/signpost-index/signpost/store/internal/factlog"
 	"github.com/signpost-index/signpost/store/internal/records"
 	"github.com/signpost-index/signpost/store/internal/rows"
@@ -30,8 +29,7 @@ type Advertisement struct {
 
 // check returns rows.ErrInvalid if a field of a verified advertisement exceeds the limits of a row.
 func (ad *Advertisement) check() error {
-	err := cmp.Or(records.CheckRecord(records.Ad{Provider: ad.Provider, ContextID: ad.ContextID, Metadata: ad.Metadata}),
-		records.CheckUpdate(records.ProviderUpdate{Addrs: ad.Addrs, Extended: records.ExtendedSetOf(ad.Extension)}))
+	err := cmp.Or(records.CheckRecord(&ad.Body), records.CheckRegistration(ad.Addrs, records.ExtendedSetOf(ad.Extension)))
 	if err == nil && ad.Kind == facts.Addition {
 		err = rows.CheckCID("entries", ad.Entries)
 	}
@@ -60,12 +58,12 @@ type Recorded struct {
 // Record adds a part of a walk to the publisher's log, and applies all but the multihashes of its additions. The walk can then be resumed
 // from the log alone. The result has an element for each advertisement.
 //
-// Record returns exchange.ErrQuotaFull if the store has no room for the log to grow, and engine.ErrConflict if nothing leads to the first
+// Record returns engine.ErrQuotaFull if the store has no room for the log to grow, and engine.ErrConflict if nothing leads to the first
 // advertisement any more, because the chain is being read again.
 func (r *Reader) Record(w Walk) (recorded []Recorded, err error) {
 	err = r.update("record advertisements of", w.Publisher, func(t *tx) error {
 		if r.s.Quota.Full() {
-			return exchange.ErrQuotaFull
+			return engine.ErrQuotaFull
 		}
 		ads, registry := make([]*factlog.Ad, len(w.Ads)), newRegistry(t)
 		for i := range w.Ads {

@@ -7,18 +7,13 @@ import (
 	"github.com/signpost-index/signpost/store/internal/rows"
 )
 
-// CheckUpdate returns ErrInvalid if an update exceeds the limits of the registry's rows.
-func CheckUpdate(u ProviderUpdate) error {
-	if err := rows.CheckAddrs(u.Addrs); err != nil {
+// CheckRegistration returns ErrInvalid if a provider's addresses or extended providers exceed the limits of the registry's rows. extended
+// may be nil.
+func CheckRegistration(addrs []string, extended *rows.ExtendedSet) error {
+	if err := rows.CheckAddrs(addrs); err != nil || extended == nil {
 		return err
 	}
-	if err := rows.CheckAddrs(u.PublisherAddrs); err != nil {
-		return err
-	}
-	if u.Extended == nil {
-		return nil
-	}
-	return checkExtended(*u.Extended)
+	return checkExtended(*extended)
 }
 
 func checkExtended(set rows.ExtendedSet) error {
@@ -50,7 +45,7 @@ func CheckProvider(p Provider) error {
 			return err
 		}
 	}
-	if err := CheckUpdate(ProviderUpdate{Addrs: p.Addrs, PublisherAddrs: p.PublisherAddrs, Extended: p.Extended}); err != nil {
+	if err := cmp.Or(CheckRegistration(p.Addrs, p.Extended), rows.CheckAddrs(p.PublisherAddrs)); err != nil {
 		return err
 	}
 	for _, set := range p.Contextual {

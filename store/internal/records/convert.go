@@ -24,7 +24,7 @@ func RegisterRelayed(t *state.Tx, provider peer.ID) (publisher peer.ID, err erro
 	if err != nil || entry.Last.Publisher != "" {
 		return entry.Last.Publisher, err
 	}
-	return provider, TakeOverProvider(t, Provider{ID: provider, Publisher: provider}, 0)
+	return provider, TakeOverProvider(t, Provider{ID: provider, Publisher: provider})
 }
 
 // ConvertRelayed turns up to limit relayed records of a provider into ordinary records of a publisher. The records keep
@@ -58,7 +58,7 @@ func ConvertRelayed(
 }
 
 // convertRecord turns one record that Relay has stored into an ordinary record. If advertisements have already written
-// or removed the same context, they take precedence, and the record is deleted instead. The caller must delete the old
+// the same context, they take precedence, and the record is deleted instead. The caller must delete the old
 // row that maps the context to this record.
 func convertRecord(t *state.Tx, id uint64, provider, publisher peer.ID, adopted func(rows.Record)) error {
 	rec, ok, err := recordOf(t, id)

@@ -3,8 +3,6 @@ package records
 import (
 	"cmp"
 	"slices"
-
-	"github.com/signpost-index/signpost/store/internal/exchange"
 )
 
 // roundRobinValues is like appendValues, but handles any number of IDs. It returns at most limit records, chosen
@@ -14,7 +12,7 @@ func (l *lookup) roundRobinValues(ids []uint64, limit int) ([]Value, error) {
 	if err != nil {
 		return nil, err
 	}
-	var providers [][]exchange.Ref
+	var providers [][]Ref
 	for _, protocols := range m.byProviderAndProtocols() {
 		gone, err := l.isProviderRemoved(protocols.provider)
 		if err != nil {
@@ -25,7 +23,7 @@ func (l *lookup) roundRobinValues(ids []uint64, limit int) ([]Value, error) {
 		}
 	}
 	refs := interleave(providers, limit)
-	slices.SortFunc(refs, func(a, b exchange.Ref) int { return cmp.Compare(a.ID, b.ID) })
+	slices.SortFunc(refs, func(a, b Ref) int { return cmp.Compare(a.ID, b.ID) })
 	found, err := readRefs(l.s, l.rows(), refs)
 	values := make([]Value, len(found))
 	for i, v := range found {
@@ -37,14 +35,14 @@ func (l *lookup) roundRobinValues(ids []uint64, limit int) ([]Value, error) {
 // providerRefs holds the records of one provider, with one list per set of protocols. Each list is newest first.
 type providerRefs struct {
 	provider uint32
-	refs     [][]exchange.Ref
+	refs     [][]Ref
 }
 
 // byProviderAndProtocols merges the summary's groups into one list per provider and set of protocols. The groups in a
 // list differ only in their publisher or their extended providers. Positions of different publishers are not
 // comparable, so publishers are ordered by the ID of their newest record, highest first.
 func (m *summary) byProviderAndProtocols() []providerRefs {
-	merged := make(map[groupKey][]exchange.Ref)
+	merged := make(map[groupKey][]Ref)
 	var keys []groupKey
 	for i, key := range m.keys {
 		key.extended = 0
@@ -76,13 +74,13 @@ func (m *summary) byProviderAndProtocols() []providerRefs {
 
 // interleave takes elements from the lists round-robin, until it has limit elements or the lists are exhausted. No list
 // may be empty. interleave modifies the outer slice.
-func interleave(lists [][]exchange.Ref, limit int) []exchange.Ref {
-	var refs []exchange.Ref
+func interleave(lists [][]Ref, limit int) []Ref {
+	var refs []Ref
 	for round := 0; len(lists) > 0 && len(refs) < limit; round++ {
 		for _, list := range lists[:min(len(lists), limit-len(refs))] {
 			refs = append(refs, list[round])
 		}
-		lists = slices.DeleteFunc(lists, func(list []exchange.Ref) bool { return len(list) == round+1 })
+		lists = slices.DeleteFunc(lists, func(list []Ref) bool { return len(list) == round+1 })
 	}
 	return refs
 }

@@ -41,11 +41,11 @@ func TestFindKeepsEveryProviderAndProtocolWhenItTruncates(t *testing.T) {
 	storetest.Write(t, s, storetest.NewChain("b", "b").Next("b", bitswap), storetest.Content, mh)
 
 	want := []string{"gateway", "3", "18", "19", "a", "b"}
-	got, err := records.On(s).Find(mh)
+	got, err := records.On(s.State).Find(mh)
 	if err != nil || !slices.Equal(contexts(got), want) {
 		t.Errorf("Find returned %q, %v; want %q", contexts(got), err, want)
 	}
-	batch, err := records.On(s).FindBatch([]multihash.Multihash{storetest.MH(2), mh})
+	batch, err := records.On(s.State).FindBatch([]multihash.Multihash{storetest.MH(2), mh})
 	storetest.Must(t, err)
 	if !slices.Equal(contexts(batch[1]), want) {
 		t.Errorf("FindBatch returned %q, want %q", contexts(batch[1]), want)

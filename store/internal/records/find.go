@@ -9,7 +9,6 @@ import (
 	"github.com/multiformats/go-multihash"
 
 	"github.com/signpost-index/signpost/store/internal/engine"
-	"github.com/signpost-index/signpost/store/internal/exchange"
 	"github.com/signpost-index/signpost/store/internal/rows"
 	"github.com/signpost-index/signpost/store/internal/state"
 )
@@ -201,7 +200,7 @@ func (l *lookup) close() error {
 // limitedValues returns the records for the postings of a multihash, up to the maximum number that Find returns.
 func (l *lookup) limitedValues(ids []uint64) ([]Value, error) {
 	limit := maxFound(l.s)
-	if len(ids) > min(exchange.MaxFew, limit) {
+	if len(ids) > min(MaxFew, limit) {
 		return l.roundRobinValues(ids, limit)
 	}
 	return l.appendValues(nil, ids)

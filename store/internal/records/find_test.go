@@ -15,7 +15,6 @@ import (
 	"github.com/multiformats/go-multihash"
 
 	"github.com/signpost-index/signpost/internal/testutil/slowtest"
-	"github.com/signpost-index/signpost/store/internal/chains"
 	"github.com/signpost-index/signpost/store/internal/open"
 	"github.com/signpost-index/signpost/store/internal/records"
 	"github.com/signpost-index/signpost/store/internal/rows"
@@ -42,49 +41,49 @@ func TestFindManyRecordsOfOneMultihash(t *testing.T) {
 			storetest.Must(t, s.TruncateLog(t.Context(), true))
 		}
 		if i == 0 || i == 1 || i == 99 || i == limit-1 || i == n-1 {
-			if got, err := records.On(s).Find(everyone); err != nil || len(got) != int(min(i+1, limit)) {
+			if got, err := records.On(s.State).Find(everyone); err != nil || len(got) != int(min(i+1, limit)) {
 				t.Fatalf("%d found of %d records, %v", len(got), i+1, err)
 			}
 		}
 	}
 	for i := uint64(0); i < n; i += 97 {
-		if got := storetest.Found(t, s, storetest.MH(i)); len(got) != 1 {
+		if got := storetest.Found(t, s.State, storetest.MH(i)); len(got) != 1 {
 			t.Errorf("found %v of what one record has", got)
 		}
 	}
 	for i := range uint64(n) {
 		storetest.Write(t, s, c.Next(string(storetest.MH(i)[2:18]), ""), storetest.Removal)
 	}
-	if got, err := records.On(s).Find(everyone); err != nil || len(got) != 0 {
+	if got, err := records.On(s.State).Find(everyone); err != nil || len(got) != 0 {
 		t.Errorf("%d found after all were removed, %v", len(got), err)
 	}
-	storetest.Must(t, records.Reclaim(t.Context(), s))
-	storetest.Must(t, storetest.Sound(s))
+	storetest.Must(t, records.Reclaim(t.Context(), s.State))
+	storetest.Must(t, storetest.Sound(s.State))
 }
 
 func TestCorruptRowsAreErrors(t *testing.T) {
-	n := map[string]func(s *state.State) []byte{
-		"record": func(*state.State) []byte { return rows.IDKey(rows.PrefixRecord, 1) },
+	n := map[string]func(s *open.Layers) []byte{
+		"record": func(*open.Layers) []byte { return rows.IDKey(rows.PrefixRecord, 1) },
 		// The provider's peer number is 2, because the publisher has number 1.
-		"context":  func(s *state.State) []byte { return s.KeySecret.RecordIDKey(2, []byte("a")) },
-		"provider": func(*state.State) []byte { return rows.PeerKey(rows.PrefixProvider, "prov") },
-		"extended": func(*state.State) []byte { return rows.ContextKey(rows.PrefixExtended, "prov", nil) },
-		"ledger":   func(s *state.State) []byte { return s.KeySecret.LedgerKey(storetest.CID(1)) },
+		"context":  func(s *open.Layers) []byte { return s.KeySecret.RecordIDKey(2, []byte("a")) },
+		"provider": func(*open.Layers) []byte { return rows.PeerKey(rows.PrefixProvider, "prov") },
+		"extended": func(*open.Layers) []byte { return rows.ContextKey(rows.PrefixExtended, "prov", nil) },
+		"ad":       func(s *open.Layers) []byte { return rows.AdKey(1, s.KeySecret.AdID(storetest.CID(1))) },
 	}
 	for name, key := range n {
 		t.Run(name, func(t *testing.T) {
 			s := storetest.Open(t, vfs.NewMem())
 			c := storetest.NewChain("pub", "prov")
 			ad := c.Next("a", "m")
-			ad.Ad = storetest.CID(1)
-			storetest.Write(t, s, ad, storetest.Updating(storetest.Content, records.ProviderUpdate{Extended: storetest.Extended("x")}), storetest.MH(1))
+			ad.CID, c.Head = storetest.CID(1), storetest.CID(1)
+			storetest.Write(t, s, ad, storetest.Content.Extending(storetest.Extended("x")), storetest.MH(1))
 			bad := []byte{0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff}
 			_, err := s.Update(func(tx *state.Tx) error { return tx.Set(key(s), bad) })
 			storetest.Must(t, err)
-			_, find := records.On(s).Find(storetest.MH(1))
-			_, _, prov := records.On(s).Provider("prov")
-			_, _, state := chains.On(s).AdState(storetest.CID(1))
-			_, again := storetest.TryWrite(s, ad, storetest.Removal)
+			_, find := records.On(s.State).Find(storetest.MH(1))
+			_, _, prov := records.On(s.State).Provider("prov")
+			_, _, state := s.Chains.AdState(storetest.CID(1))
+			again := storetest.TryWrite(s, c.Next("a", ""), storetest.Removal)
 			if err := errors.Join(find, prov, state, again); !errors.Is(err, rows.ErrCorrupt) {
 				t.Errorf("nothing noticed the corrupt row: %v", err)
 			}
@@ -112,17 +111,17 @@ func TestPutAcceptsAnyCountAndDuplicates(t *testing.T) {
 	if !slices.EqualFunc(mhs, given, func(a, b multihash.Multihash) bool { return bytes.Equal(a, b) }) {
 		t.Error("put changed its caller's slice")
 	}
-	if st, err := records.On(s).Stats(); err != nil || st.Postings != n || st.Bytes <= 0 {
+	if st, err := records.On(s.State).Stats(); err != nil || st.Postings != n || st.Bytes <= 0 {
 		t.Errorf("stats %+v %v, want %d postings", st, err, n)
 	}
 	for _, i := range []int{0, 1, n / 2, n - 1} {
-		if got := storetest.Found(t, s, mhs[i]); got["a"] != "m" {
+		if got := storetest.Found(t, s.State, mhs[i]); got["a"] != "m" {
 			t.Errorf("multihash %d: found %v", i, got)
 		}
 	}
 	identity := append([]byte{0, 3}, "abc"...)
 	storetest.Write(t, s, storetest.NewChain("pub2", "prov").Next("b", "m2"), storetest.Content, identity)
-	if got := storetest.Found(t, s, identity); got["b"] != "m2" {
+	if got := storetest.Found(t, s.State, identity); got["b"] != "m2" {
 		t.Errorf("identity multihash: found %v", got)
 	}
 }
@@ -138,7 +137,7 @@ func TestFindFollowsABoundedNumberOfRecords(t *testing.T) {
 	for i := range maxFound + over {
 		storetest.Write(t, s, c.Next(fmt.Sprint(i), "m"), storetest.Content, storetest.MH(1))
 	}
-	values, err := records.On(s).Find(storetest.MH(1))
+	values, err := records.On(s.State).Find(storetest.MH(1))
 	if err != nil || len(values) != maxFound || string(values[0].ContextID) != fmt.Sprint(over) {
 		t.Fatalf("found %d records, %v; want the %d newest", len(values), err, maxFound)
 	}
@@ -146,7 +145,7 @@ func TestFindFollowsABoundedNumberOfRecords(t *testing.T) {
 		storetest.Write(t, s, c.Next(fmt.Sprint(maxFound+i), ""), storetest.Removal)
 	}
 	storetest.Must(t, s.Sync())
-	values, err = records.On(s).Find(storetest.MH(1))
+	values, err = records.On(s.State).Find(storetest.MH(1))
 	if err != nil || len(values) != maxFound || string(values[0].ContextID) != "0" {
 		t.Fatalf("found %d records after removals, %v", len(values), err)
 	}
@@ -166,7 +165,7 @@ func TestRemovalsNotYetDurableDoNotHideTheRest(t *testing.T) {
 	for i := range maxFound {
 		storetest.Write(t, s, c.Next(fmt.Sprint(i), ""), storetest.Removal)
 	}
-	values, err := records.On(s).Find(storetest.MH(1))
+	values, err := records.On(s.State).Find(storetest.MH(1))
 	if err != nil || len(values) != rest {
 		t.Fatalf("found %d records, %v; want %d", len(values), err, rest)
 	}
@@ -188,12 +187,12 @@ func TestFindIsConsistent(t *testing.T) {
 				return
 			default:
 			}
-			values, err := records.On(s).Find(mhs[0])
+			values, err := records.On(s.State).Find(mhs[0])
 			if err != nil || len(values) == 0 || len(values) > 2 {
 				t.Errorf("found %v, %v", values, err)
 				return
 			}
-			both, err := records.On(s).FindBatch(mhs)
+			both, err := records.On(s.State).FindBatch(mhs)
 			if err != nil || len(both[0]) == 0 || len(both[1]) == 0 {
 				t.Errorf("found %v, %v", both, err)
 				return
@@ -207,7 +206,7 @@ func TestFindIsConsistent(t *testing.T) {
 			storetest.Must(t, s.Sync())
 		}
 		if i%40 == 0 {
-			storetest.Must(t, records.Reclaim(t.Context(), s))
+			storetest.Must(t, records.Reclaim(t.Context(), s.State))
 		}
 	}
 	close(stop)
@@ -227,13 +226,13 @@ func TestFindBatchAnswersAsFind(t *testing.T) {
 		}
 	}
 	mhs := append(storetest.MHs(0, 300), nil, multihash.Multihash{1}, storetest.MH(3))
-	got, err := records.On(s).FindBatch(mhs)
+	got, err := records.On(s.State).FindBatch(mhs)
 	if err != nil || len(got) != len(mhs) {
 		t.Fatal(len(got), err)
 	}
 	hits := 0
 	for i, mh := range mhs {
-		want, err := records.On(s).Find(mh)
+		want, err := records.On(s.State).Find(mh)
 		storetest.Must(t, err)
 		hits += len(want)
 		if fmt.Sprint(got[i]) != fmt.Sprint(want) {
@@ -243,7 +242,7 @@ func TestFindBatchAnswersAsFind(t *testing.T) {
 	if hits < 300 {
 		t.Errorf("only %d found", hits)
 	}
-	if _, err := records.On(s).FindBatch(make([]multihash.Multihash, records.MaxBatch+1)); err == nil {
+	if _, err := records.On(s.State).FindBatch(make([]multihash.Multihash, records.MaxBatch+1)); err == nil {
 		t.Error("a batch that is too large was taken")
 	}
 }
@@ -254,7 +253,7 @@ func TestFindUnderEndlessRemovals(t *testing.T) {
 	s := storetest.Open(t, vfs.NewMem())
 	const removals = 3
 	tries := 0
-	err := records.ReadConsistently(s, func(*records.Lookup) error {
+	err := records.ReadConsistently(s.State, func(*records.Lookup) error {
 		tries++
 		if tries > removals {
 			return nil
@@ -274,7 +273,7 @@ func TestFindUnderEndlessRemovals(t *testing.T) {
 func TestRecordsInMemoryMatchRows(t *testing.T) {
 	rng := storetest.Rand(t)
 	s := storetest.Open(t, vfs.NewMem())
-	find := records.On(s)
+	find := records.On(s.State)
 	all := storetest.MHs(0, 8)
 	stop := make(chan struct{})
 	var reader sync.WaitGroup
@@ -303,15 +302,15 @@ func TestRecordsInMemoryMatchRows(t *testing.T) {
 		case 3, 4:
 			storetest.Write(t, s, c.Next(ctx, fmt.Sprint("new ", step)), storetest.Metadata)
 		case 5:
-			_, err := find.RemoveProvider("prov")
+			_, err := s.Chains.RemoveProvider("prov")
 			storetest.Must(t, err)
 		case 6:
-			storetest.Must(t, records.SweepRemoved(t.Context(), s))
+			storetest.Must(t, records.SweepRemoved(t.Context(), s.State))
 		default:
 			storetest.Write(t, s, c.Next(ctx, fmt.Sprint("m ", step)), storetest.Content, all[rng.IntN(len(all))], all[rng.IntN(len(all))])
 		}
 		for i, mh := range all {
-			plain, err := records.FindInRows(s, mh)
+			plain, err := records.FindInRows(s.State, mh)
 			storetest.Must(t, err)
 			got, err := find.Find(mh)
 			storetest.Must(t, err)
@@ -336,7 +335,7 @@ func TestFindBatchIsConsistent(t *testing.T) {
 	go func() {
 		defer close(done)
 		for range slowtest.Size(8, 50) {
-			found, err := records.On(s).FindBatch(mhs)
+			found, err := records.On(s.State).FindBatch(mhs)
 			if err != nil {
 				t.Error(err)
 				return

@@ -7,16 +7,15 @@ import (
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// This file decides when a reclaim pass is due. The cost of a pass is proportional to the size of the store without the ledger, so a
-// pass waits until garbage makes up a fixed share of that size. Garbage consists of the postings and the rows of removed records. Either
-// can dominate: an index that reads an old chain stores a tombstone for each removal, but none of the removed multihashes.
+// This file decides when a reclaim pass is due. The cost of a pass is proportional to the size of the store, so a pass waits until
+// garbage makes up a fixed share of that size. Garbage consists of the postings and the rows of removed records.
 
 const (
 	// reclaimShare is the share of garbage at which a pass is due. It trades space for write amplification: garbage is limited to this
 	// fraction, and the store is rewritten 1/reclaimShare times for each complete turnover of its content.
 	reclaimShare = 0.2
 	// fullReclaimShare is the share in a store that has reached its quota. Garbage should not cause a freeze, and a frozen store must
-	// free space before the ledger entries of further ads have used up the rest of the quota.
+	// free space before the log entries of further ads have used up the rest of the quota.
 	fullReclaimShare = 1.0 / 32
 
 	// These are the estimated sizes on disk. The rows of a record take between 50 and 130 bytes, depending on its context ID. Assuming
@@ -30,7 +29,7 @@ const (
 	minReclaim      = 1 << 18
 	minGarbageBytes = 8 << 10
 	smallPassEvery  = 10 * time.Second
-	// A pass also rewrites the newest part of the ledger. A small pass must therefore free 1/smallPassDivisor of the size of all rows,
+	// A pass also rewrites the newest part of the logs. A small pass must therefore free 1/smallPassDivisor of the size of all rows,
 	// or wait for tinyPassEvery.
 	smallPassDivisor = 64
 	tinyPassEvery    = 5 * time.Minute
@@ -39,8 +38,8 @@ const (
 // storeUsage is the input of the decision whether a pass is due.
 type storeUsage struct {
 	garbageBytes uint64 // what a pass would free
-	neededBytes  uint64 // live postings and records, and the tombstones that must stay
-	rowsBytes    uint64 // all rows, including the ledger
+	neededBytes  uint64 // live postings and records
+	rowsBytes    uint64 // all rows, including the logs
 	minBytes     uint64 // the garbage that justifies an immediate pass
 	headroom     float64
 	sincePass    time.Duration
@@ -60,20 +59,10 @@ func (u storeUsage) isReclaimDue() bool {
 
 // estimateUsage estimates the garbage without reading any row.
 func estimateUsage(s *state.State, g *state.Garbage) storeUsage {
-	removed, kept := uint64(g.Listed.Load()), uint64(0)
-	s.View(func(v state.View) {
-		for publisher, tombstones := range g.Kept {
-			if tombstones.Highest <= v.Passed(publisher) {
-				removed += tombstones.Count
-			} else {
-				kept += tombstones.Count
-			}
-		}
-	})
 	counts := s.CurrentCounts()
 	u := storeUsage{
-		garbageBytes: counts.Garbage*postingBytes + removed*removedRecordBytes,
-		neededBytes:  counts.Postings*postingBytes + (counts.Records+kept)*liveRecordBytes,
+		garbageBytes: counts.Garbage*postingBytes + uint64(g.Listed.Load())*removedRecordBytes,
+		neededBytes:  counts.Postings*postingBytes + counts.Records*liveRecordBytes,
 		minBytes:     min(cmp.Or(s.Config.MinReclaim, minReclaim)*postingBytes, uint64(s.Quota.StepBytes())),
 		headroom:     s.Quota.Headroom(),
 		sincePass:    time.Since(g.LastPass),

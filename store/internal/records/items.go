@@ -10,30 +10,38 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/internal/content/facts"
+	"github.com/signpost-index/signpost/internal/content/segment"
 	"github.com/signpost-index/signpost/store/internal/engine"
 	"github.com/signpost-index/signpost/store/internal/rows"
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// This file changes the records of a store that keeps logs of facts (package factlog). There, each item is one generation. The logs decide
-// what exists, so these rows order nothing: they have no history, and their positions only satisfy the row format.
+// This file changes the records for the publishers' logs (package factlog). Each item is one generation. The logs decide what exists, so
+// these rows order nothing. A record's position is the time of the entry that has supplied its metadata, which lookups report as its
+// height.
 
-// itemPosition is the position in the records that logs write. It must not be 0, which would mean that the record has no metadata.
+// itemPosition is the position of a record whose time is unknown. It must not be 0, which would mean that the record has no metadata.
 const itemPosition rows.Position = 1
 
+// writtenAt returns the register of a value that an entry with the given time has supplied. The time may be 0.
+func writtenAt(publisher peer.ID, at segment.Time) rows.Register {
+	return rows.Register{Publisher: publisher, Pos: rows.Position(max(at, segment.Time(itemPosition)))}
+}
+
 // AddItem makes the postings with the record ID id a part of the record that body names, and replaces the record's metadata. Until then,
-// lookups ignore those postings.
-func AddItem(t *state.Tx, publisher peer.ID, body *facts.Body, id, postings uint64) error {
+// lookups ignore those postings. described is the time of the entry that has supplied the metadata.
+func AddItem(t *state.Tx, publisher peer.ID, body *facts.Body, described segment.Time, id, postings uint64) error {
 	recID, rec, err := Record(t, body.Provider, body.ContextID)
 	if err != nil {
 		return err
 	}
-	gen := rows.Generation{ID: id, First: itemPosition, Last: itemPosition, Postings: postings}
+	writer := writtenAt(publisher, described)
+	gen := rows.Generation{ID: id, First: writer.Pos, Last: writer.Pos, Postings: postings}
 	if gen.Publisher, err = t.MakeNumber(publisher); err != nil {
 		return err
 	}
 	t.Totals.Postings += postings
-	setMetadata(t, &rec, describing(publisher, body.Metadata))
+	setMetadata(t, &rec, writer, body.Metadata)
 	if recID == 0 {
 		if rec.Provider, err = makeProviderNumber(t, body.Provider); err != nil {
 			return err
@@ -72,7 +80,7 @@ func DropItem(t *state.Tx, publisher peer.ID, id uint64) error {
 	if rec.Own.ID != 0 || rec.Others > 0 {
 		return writeRecord(t, recID, rec)
 	}
-	setMetadata(t, &rec, Ad{})
+	clearMetadata(t, &rec)
 	return dropRecord(t, recID, rec)
 }
 
@@ -87,12 +95,13 @@ func DiscardPostings(t *state.Tx, id, postings uint64) error {
 }
 
 // Describe replaces the metadata of the record that body names, if that record exists.
-func Describe(t *state.Tx, publisher peer.ID, body *facts.Body) error {
+func Describe(t *state.Tx, publisher peer.ID, body *facts.Body, described segment.Time) error {
+	writer := writtenAt(publisher, described)
 	id, rec, err := Record(t, body.Provider, body.ContextID)
-	if err != nil || !rec.Held() || rec.Publisher == publisher && bytes.Equal(rec.Metadata, body.Metadata) {
+	if err != nil || !rec.Held() || rec.Publisher == publisher && rec.Pos == writer.Pos && bytes.Equal(rec.Metadata, body.Metadata) {
 		return err
 	}
-	setMetadata(t, &rec, describing(publisher, body.Metadata))
+	setMetadata(t, &rec, writer, body.Metadata)
 	return writeRecord(t, id, rec)
 }
 
@@ -183,9 +192,4 @@ func itemGeneration(t *state.Tx, recID uint64, pub uint32, id uint64) (gen rows.
 	gen, found, err = engine.GetRow(t.Batch, rows.GenerationKey(recID, pub, rows.Position(id)), rows.Decode[rows.Generation])
 	gen.Publisher, gen.First = pub, rows.Position(id)
 	return gen, found, err
-}
-
-// describing returns the argument with which setMetadata stores metadata for a log.
-func describing(publisher peer.ID, metadata []byte) Ad {
-	return Ad{AdRef: rows.AdRef{Pos: itemPosition}, Publisher: publisher, Metadata: metadata}
 }

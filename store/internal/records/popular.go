@@ -13,7 +13,6 @@ import (
 	"github.com/multiformats/go-multihash"
 
 	"github.com/signpost-index/signpost/store/internal/engine"
-	"github.com/signpost-index/signpost/store/internal/exchange"
 	"github.com/signpost-index/signpost/store/internal/postings"
 	"github.com/signpost-index/signpost/store/internal/state"
 )
@@ -21,7 +20,7 @@ import (
 // Lookups finds the records of a multihash. For a popular multihash, which has very many records, it provides a
 // summary, so that the caller can choose records without reading all of them. A Lookups is safe for concurrent use.
 //
-// A multihash is popular if it has more than exchange.MaxFew postings. Lookups caches a
+// A multihash is popular if it has more than MaxFew postings. Lookups caches a
 // summary of the records of each popular multihash that was requested recently.
 //
 // Writers never update a summary. Writers only count the new postings of cached multihashes (engine.Watches), and log
@@ -102,10 +101,10 @@ func (c *Lookups) FindFew(mh multihash.Multihash) (values []Value, popular bool,
 		return nil, true, nil
 	}
 	err = readConsistently(s, func(l *lookup) (err error) {
-		if l.ids, err = s.Index.AppendFind(l.ids[:0], h, exchange.MaxFew+1); err != nil {
+		if l.ids, err = s.Index.AppendFind(l.ids[:0], h, MaxFew+1); err != nil {
 			return err
 		}
-		popular = len(l.ids) > exchange.MaxFew
+		popular = len(l.ids) > MaxFew
 		if !popular {
 			values, err = l.appendValues(values[:0], l.ids)
 		}
@@ -202,7 +201,7 @@ func (c *Lookups) summaryOf(ctx context.Context, e *popularEntry) (*summary, err
 	defer c.mu.Unlock()
 	switch {
 	case e.evicted.Load():
-	case err != nil || len(m.ids) <= exchange.MaxFew:
+	case err != nil || len(m.ids) <= MaxFew:
 		c.entries.Remove(e.watch.Hash)
 	default:
 		c.entries.Get(e.watch.Hash) // marks the entry as recently used
@@ -290,15 +289,15 @@ func (c *Lookups) snapshotAndPostings(e *popularEntry, next *cachedSummary) (sna
 // Popular is an immutable summary of the records of one multihash.
 type Popular struct {
 	s      *state.State
-	groups []exchange.Group
+	groups []Group
 }
 
 // Groups returns the records, divided into groups. The caller must not modify the result.
-func (p Popular) Groups() []exchange.Group { return p.groups }
+func (p Popular) Groups() []Group { return p.groups }
 
 // Read returns the records that refs refer to, in the same order. A result is nil if its record has been updated or removed since the
 // summary was made.
-func (p Popular) Read(refs []exchange.Ref) ([]*Value, error) {
+func (p Popular) Read(refs []Ref) ([]*Value, error) {
 	if err := p.s.Enter(); err != nil {
 		return nil, err
 	}

@@ -14,7 +14,7 @@ import (
 
 	"github.com/signpost-index/signpost/internal/testutil/slowtest"
 	"github.com/signpost-index/signpost/store"
-	"github.com/signpost-index/signpost/store/internal/apply"
+	"github.com/signpost-index/signpost/store/internal/open"
 	"github.com/signpost-index/signpost/store/internal/postings"
 	"github.com/signpost-index/signpost/store/internal/records"
 	"github.com/signpost-index/signpost/store/internal/rows"
@@ -23,7 +23,7 @@ import (
 )
 
 // makePopular adds the multihashes to more than store.MaxFew records of one provider, so that lookups treat them as popular.
-func makePopular(t *testing.T, s *state.State, mhs ...multihash.Multihash) {
+func makePopular(t *testing.T, s *open.Layers, mhs ...multihash.Multihash) {
 	t.Helper()
 	c := storetest.NewChain("filler", "filler")
 	for i := range store.MaxFew + 1 {
@@ -33,7 +33,7 @@ func makePopular(t *testing.T, s *state.State, mhs ...multihash.Multihash) {
 
 // checkPopular compares the result of FindPopular, which uses a cached summary of the multihash's records, with the result of reading
 // each record separately.
-func checkPopular(t *testing.T, s *state.State, lookups *records.Lookups, mh multihash.Multihash) {
+func checkPopular(t *testing.T, s *open.Layers, lookups *records.Lookups, mh multihash.Multihash) {
 	t.Helper()
 	popular, err := lookups.FindPopular(t.Context(), mh)
 	storetest.Must(t, err)
@@ -51,7 +51,7 @@ func checkPopular(t *testing.T, s *state.State, lookups *records.Lookups, mh mul
 			got = append(got, *v)
 		}
 	}
-	want, err := records.FindInRows(s, mh)
+	want, err := records.FindInRows(s.State, mh)
 	storetest.Must(t, err)
 	for _, values := range [][]records.Value{got, want} {
 		slices.SortFunc(values, func(a, b records.Value) int {
@@ -72,7 +72,7 @@ func TestSummaryFollowsEveryChange(t *testing.T) {
 	t.Parallel()
 	rng := storetest.Rand(t)
 	s := storetest.Open(t, vfs.NewMem())
-	lookups := records.NewLookups(s)
+	lookups := records.NewLookups(s.State)
 	mh, other := storetest.MH(1), storetest.MH(2)
 	makePopular(t, s, mh)
 
@@ -112,21 +112,20 @@ func TestSummaryFollowsEveryChange(t *testing.T) {
 		case 3, 4:
 			storetest.Write(t, s, c.Next(context, md), storetest.Metadata)
 		case 5:
-			_, err = records.On(s).RemoveProvider("prov")
+			_, err = s.Chains.RemoveProvider("prov")
 		case 6:
 			err = s.Sync()
 		case 7:
-			_, err = apply.Relay(s, c.Provider, []byte(context), []byte(md), []multihash.Multihash{mh})
+			_, err = records.On(s.State).Relay(c.Provider, []byte(context), []byte(md), []multihash.Multihash{mh})
 		case 8:
-			_, err = records.On(s).RemoveRelayed(c.Provider, []byte(context))
+			_, err = records.On(s.State).RemoveRelayed(c.Provider, []byte(context))
 		case 9:
 			storetest.Write(t, s, c.Next(context, md), storetest.Content, other)
 		case 10: // look up the multihash after its postings are written, but before the ad is committed
-			w, err := apply.Begin(s, c.Next(context, md))
+			w, err := storetest.Begin(s, c.Next(context, md))
 			storetest.Must(t, err, w.Put([]multihash.Multihash{mh}))
 			checkPopular(t, s, lookups, mh)
-			_, err = w.Commit(storetest.Content)
-			storetest.Must(t, err)
+			storetest.Must(t, w.Commit())
 		default:
 			storetest.Write(t, s, c.Next(context, md), storetest.Content, mh)
 		}
@@ -141,7 +140,7 @@ func TestSummaryFollowsEveryChange(t *testing.T) {
 func TestSummaryFollowsLoadedPostings(t *testing.T) {
 	t.Parallel()
 	s := storetest.Open(t, vfs.NewMem())
-	lookups := records.NewLookups(s)
+	lookups := records.NewLookups(s.State)
 	mh := storetest.MH(1)
 	storetest.Write(t, s, storetest.NewChain("pub", "prov").Next("loaded", bitswap), storetest.Content, storetest.MH(2))
 	makePopular(t, s, mh)
@@ -154,7 +153,7 @@ func TestSummaryFollowsLoadedPostings(t *testing.T) {
 func TestRemovalTakesEffectAfterManyOtherChanges(t *testing.T) {
 	t.Parallel()
 	s := storetest.Open(t, vfs.NewMem())
-	lookups := records.NewLookups(s)
+	lookups := records.NewLookups(s.State)
 	mh := storetest.MH(1)
 	makePopular(t, s, mh)
 	c := storetest.NewChain("pub", "prov")
@@ -174,7 +173,7 @@ func TestRemovalTakesEffectAfterManyOtherChanges(t *testing.T) {
 func TestSummaryIsSharedAndSurvivesUnrelatedIngest(t *testing.T) {
 	t.Parallel()
 	s := storetest.Open(t, vfs.NewMem())
-	lookups := records.NewLookups(s)
+	lookups := records.NewLookups(s.State)
 	mh := storetest.MH(1)
 	makePopular(t, s, mh)
 	c := storetest.NewChain("pub", "filler")
@@ -204,7 +203,7 @@ func TestSummaryIsSharedAndSurvivesUnrelatedIngest(t *testing.T) {
 func TestCacheOfSummariesIsBounded(t *testing.T) {
 	t.Parallel()
 	s := storetest.Open(t, vfs.NewMem())
-	lookups := records.NewLookups(s)
+	lookups := records.NewLookups(s.State)
 	mhs := storetest.MHs(1, 200) // their summaries need 2.5 MiB, and the cache has 1 MiB
 	makePopular(t, s, mhs...)
 	cached := 0
@@ -230,7 +229,7 @@ func TestCacheOfSummariesIsBounded(t *testing.T) {
 func TestPopularLookupsDuringChanges(t *testing.T) {
 	t.Parallel()
 	s := storetest.Open(t, vfs.NewMem())
-	lookups := records.NewLookups(s)
+	lookups := records.NewLookups(s.State)
 	mh := storetest.MH(1)
 	makePopular(t, s, mh)
 	c := storetest.NewChain("pub", "prov")
@@ -264,10 +263,11 @@ func TestPopularLookupsDuringChanges(t *testing.T) {
 		})
 	}
 	for i := range 200 {
-		next := c.Next(fmt.Sprint(i+1), bitswap)
-		storetest.Write(t, s, next, storetest.Content, mh)
+		storetest.Write(t, s, c.Next(fmt.Sprint(i+1), bitswap), storetest.Content, mh, storetest.MH(uint64(2+i)))
 		storetest.Write(t, s, c.Next(fmt.Sprint(i), ""), storetest.Removal)
-		oldest.Store(uint64(next.Pos))
+		values, err := records.On(s.State).Find(storetest.MH(uint64(2 + i)))
+		storetest.Must(t, err)
+		oldest.Store(uint64(values[0].Pos))
 		if i%10 == 0 {
 			storetest.Must(t, s.Sync())
 		}

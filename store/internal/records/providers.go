@@ -3,7 +3,6 @@ package records
 import (
 	"bytes"
 	"errors"
-	"slices"
 	"time"
 
 	"github.com/libp2p/go-libp2p/core/peer"
@@ -13,93 +12,8 @@ import (
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// Provider applies the ad's provider information to the registry.
-func (c *Change) Provider(u ProviderUpdate, now time.Time) error {
-	if u.Time.IsZero() {
-		u.Time = now
-	}
-	pub, pos := c.Ad.Publisher, c.Ad.Pos
-	w, known, err := engine.Get[rows.Provider](c.Batch, c.Ad.Provider)
-	if err != nil {
-		return err
-	}
-	oldPublisher, oldAddrs := w.Last.Publisher, w.Addrs
-	if w.Last.Accepts(pub, pos, c.Again) {
-		w.Last.Publisher, w.Last.Pos = pub, pos
-		w.LastAd, w.LastAdTime = c.Ad.Ad, u.Time
-	}
-	w.Last.Note(pub, pos)
-	w.Last.Prune(c.Passed)
-	if len(u.Addrs) > 0 {
-		if w.AddrsFrom.Accepts(pub, pos, c.Again) {
-			w.AddrsFrom.Publisher, w.AddrsFrom.Pos = pub, pos
-			w.Addrs = u.Addrs
-		}
-		w.AddrsFrom.Note(pub, pos)
-	}
-	w.AddrsFrom.Prune(c.Passed)
-	if known && w.Last.Publisher == oldPublisher && slices.Equal(w.Addrs, oldAddrs) {
-		// This ad, like most, does not change the ProviderView. Write to the batch directly, because Tx.Put would
-		// invalidate cached views of the provider.
-		err = c.Batch.Set(rows.Key(&w, c.Ad.Provider), rows.Encode(&w), nil)
-	} else {
-		err = c.Put(c.Ad.Provider, &w)
-	}
-	if err != nil {
-		return err
-	}
-	if len(u.PublisherAddrs) > 0 {
-		if err := c.SetPublisherAddrs(pub, u.PublisherAddrs); err != nil {
-			return err
-		}
-	}
-	if u.Extended == nil {
-		return nil
-	}
-	return c.replaceExtended(*u.Extended)
-}
-
-// replaceExtended replaces the extended providers of the ad's context, unless a newer ad has removed that context.
-func (c *Change) replaceExtended(set rows.ExtendedSet) error {
-	if c.superseded && len(c.Ad.ContextID) > 0 {
-		return nil
-	}
-	w, _, err := extendedRow(c.Batch, c.Ad.Provider, c.Ad.ContextID)
-	if err != nil {
-		return err
-	}
-	return c.setExtended(w, set)
-}
-
 func extendedRow(r engine.Reader, provider peer.ID, ctx []byte) (rows.Extended, bool, error) {
 	return engine.GetRow(r, rows.ContextKey(rows.PrefixExtended, provider, ctx), rows.Decode[rows.Extended])
-}
-
-// removeExtended deletes the extended providers of a removed context. It does not delete the chain-level set,
-// which is stored under the empty context ID.
-func (c *Change) removeExtended() error {
-	if len(c.Ad.ContextID) == 0 {
-		return nil
-	}
-	w, ok, err := extendedRow(c.Batch, c.Ad.Provider, c.Ad.ContextID)
-	if err != nil || !ok {
-		return err
-	}
-	return c.setExtended(w, rows.ExtendedSet{})
-}
-
-func (c *Change) setExtended(w rows.Extended, set rows.ExtendedSet) error {
-	pub, pos := c.Ad.Publisher, c.Ad.Pos
-	if w.Accepts(pub, pos, c.Again) {
-		w.Set, w.Publisher, w.Pos = set, pub, pos
-		if !w.Held() {
-			w.Set, w.Publisher, w.Pos = rows.ExtendedSet{}, "", 0
-		}
-	}
-	w.Note(pub, pos)
-	w.Prune(c.Passed)
-	key := rows.ContextKey(rows.PrefixExtended, c.Ad.Provider, c.Ad.ContextID)
-	return c.SetOrDelete(key, w.Held() || len(w.SeenList) > 0, rows.Encode(&w))
 }
 
 // RegisterProvider imports a provider's entry from another indexer. It copies the provider's addresses, last ad,
@@ -109,28 +23,20 @@ func (c *Store) RegisterProvider(p Provider) error {
 	if err := CheckProvider(p); err != nil {
 		return err
 	}
-	return c.s.Change("register provider", p.ID, func(t *state.Tx) error { return TakeOverProvider(t, p, 0) })
+	return c.s.Change("register provider", p.ID, func(t *state.Tx) error { return TakeOverProvider(t, p) })
 }
 
-// TakeOverProvider imports a provider's entry from another indexer. The entry describes the provider as of the given
-// position in the publisher's chain, so older ads of that chain cannot overwrite it afterward.
-func TakeOverProvider(t *state.Tx, p Provider, at rows.Position) error {
-	if p.Publisher == "" {
-		at = 0
-	}
+// TakeOverProvider is like RegisterProvider, as part of a larger transaction. It does not validate p.
+func TakeOverProvider(t *state.Tx, p Provider) error {
 	w, ok, err := engine.Get[rows.Provider](t.Batch, p.ID)
 	if err != nil {
 		return err
 	}
-	newer, err := supersedes(t, p, at, w)
-	if err != nil {
-		return err
-	}
-	if !ok || newer {
-		w.Last.Publisher, w.Last.Pos = p.Publisher, at
+	if !ok || supersedes(p, w) {
+		w.Last = rows.Register{Publisher: p.Publisher}
 		w.LastAd, w.LastAdTime = p.LastAd, p.LastAdTime
 		if len(p.Addrs) > 0 {
-			w.AddrsFrom.Publisher, w.AddrsFrom.Pos = p.Publisher, at
+			w.AddrsFrom = w.Last
 			w.Addrs = p.Addrs
 		}
 		if err := t.Put(p.ID, &w); err != nil {
@@ -152,7 +58,7 @@ func TakeOverProvider(t *state.Tx, p Provider, at rows.Position) error {
 		if err != nil {
 			return err
 		}
-		row := rows.Extended{Register: rows.Register{Publisher: p.Publisher, Pos: at}, Set: set.ExtendedSet}
+		row := rows.Extended{Register: rows.Register{Publisher: p.Publisher}, Set: set.ExtendedSet}
 		if known || !row.Held() {
 			continue
 		}
@@ -177,34 +83,12 @@ func TakeOverProvider(t *state.Tx, p Provider, at rows.Position) error {
 const clockTolerance = time.Minute
 
 // supersedes reports whether the provider entry p, which comes from another indexer, should replace this store's entry.
-// p describes the provider as of position validAt in the publisher's chain. validAt is 0 if that is unknown.
-//
-// If the order of the two entries in the chain is known, that order decides. Timestamps are only a fallback, because
-// they come from different clocks.
-func supersedes(t *state.Tx, p Provider, validAt rows.Position, own rows.Provider) (bool, error) {
-	if own.Last.Publisher == p.Publisher && own.Last.Pos > 0 && p.LastAd.Defined() && p.LastAd != own.LastAd {
-		ad, known, err := engine.GetRow(t.Batch, t.State.KeySecret.LedgerKey(p.LastAd), rows.Decode[rows.Ledger])
-		if err != nil {
-			return false, err
-		}
-		if known {
-			publisher, err := t.State.Peers.Name(t.Batch, ad.Publisher)
-			if err != nil {
-				return false, err
-			}
-			if publisher == p.Publisher && ad.Pos > 0 && ad.Pos != own.Last.Pos {
-				return ad.Pos > own.Last.Pos, nil
-			}
-		}
-		if validAt > own.Last.Pos {
-			return true, nil
-		}
-	}
+func supersedes(p Provider, own rows.Provider) bool {
 	latest := time.Now().Add(clockTolerance)
 	if own.LastAd.Defined() && p.LastAdTime.After(latest) && !own.LastAdTime.After(latest) {
-		return false, nil
+		return false
 	}
-	return !own.LastAdTime.After(p.LastAdTime), nil
+	return !own.LastAdTime.After(p.LastAdTime)
 }
 
 // Provider returns a provider's registry entry. ok is false if there is none.
@@ -344,14 +228,9 @@ func addExtended(r engine.Reader, p *Provider) error {
 // readPublisher returns a Provider with only the fields that all providers of a publisher have in common.
 func readPublisher(s *state.State, publisher peer.ID) (Provider, error) {
 	p := Provider{Publisher: publisher}
-	// Read the assignment and the reprocessing request from the durable state. They determine FrozenAt and
-	// SkippedAbove, on which other indexers rely.
-	var a rows.Assignment
-	var requests rows.Requests
+	var a rows.Assignment // from the durable state, because other indexers rely on FrozenAt
 	err := s.Syncer.Read(func(r engine.Reader) (err error) {
-		if a, _, err = engine.Get[rows.Assignment](r, p.Publisher); err == nil {
-			requests, _, err = engine.Get[rows.Requests](r, p.Publisher)
-		}
+		a, _, err = engine.Get[rows.Assignment](r, p.Publisher)
 		return err
 	})
 	var known *state.Publisher
@@ -364,18 +243,10 @@ func readPublisher(s *state.State, publisher peer.ID) (Provider, error) {
 	})
 	p.PublisherAddrs, p.LastError, p.LastErrorTime = known.Info.Addrs, known.Info.LastError, known.Info.LastErrorTime
 	switch {
-	case a.Role == rows.RoleHolder && a.Continued == "" && len(a.Ranges) == 0:
-		p.FrozenAtTime = a.Time // it has only spans, and the ads before Stop may be on no indexer
-	case a.Role == rows.RoleHolder: // FrozenAt is undefined if it was closed before its first checkpoint
+	case a.Role == rows.RoleHolder: // FrozenAt is undefined unless it was handed off at a checkpoint
 		p.FrozenAt, p.FrozenAtTime = a.Stop.Ad, a.Time
 	case frozen:
 		p.FrozenAt, p.FrozenAtTime = known.Info.Frozen.Ad, frozenAt
-	case requests.Skipped != nil:
-		p.SkippedAbove = &requests.Skipped.Floor
-	case known.Requests.Skipped != nil:
-		// The store has just been unfrozen. The request to fetch the skipped ads is not durable yet, so take it from
-		// the in-memory state.
-		p.SkippedAbove = new(known.Requests.Skipped.Floor)
 	}
 	if a.Role != rows.RoleHolder { // a former owner reports no skipped ads, because the new owner ingests them
 		p.LeftOut = known.LeftOut

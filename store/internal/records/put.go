@@ -14,12 +14,8 @@ import (
 )
 
 // PutPostings maps multihashes to a record ID, if the store accepts content from the publisher. It returns the number of distinct ones.
-func PutPostings(s *state.State, publisher peer.ID, id uint64, mhs []multihash.Multihash) (uint64, error) {
-	return PutAndShare(s, publisher, id, mhs, func([]postings.Hash) {})
-}
-
-// PutAndShare is like PutPostings. If it succeeds, it also passes the distinct hashes to share, which must not retain them.
-func PutAndShare(s *state.State, publisher peer.ID, id uint64, mhs []multihash.Multihash, share func([]postings.Hash)) (uint64, error) {
+// If it succeeds, it also passes their hashes to share, which must not retain them.
+func PutPostings(s *state.State, publisher peer.ID, id uint64, mhs []multihash.Multihash, share func([]postings.Hash)) (uint64, error) {
 	buf := putBuffers.Get().(*putBuffer)
 	defer buf.release()
 	buf.hs = s.Index.HashAll(buf.hs[:0], mhs)

@@ -9,10 +9,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/signpost-index/signpost/internal/testutil/slowtest"
-	"github.com/signpost-index/signpost/store/internal/chains"
+	"github.com/signpost-index/signpost/store/internal/open"
 	"github.com/signpost-index/signpost/store/internal/records"
-	"github.com/signpost-index/signpost/store/internal/roles"
-	"github.com/signpost-index/signpost/store/internal/state"
 	"github.com/signpost-index/signpost/store/internal/storetest"
 )
 
@@ -43,7 +41,7 @@ func TestReclaimRunsAutomatically(t *testing.T) {
 	}
 	storetest.Must(t, s.TruncateLog(t.Context(), true), s.Index.Compact(t.Context()))
 	full := settledBytes(s)
-	storetest.Must(t, roles.On(s).FreezeFor(storetest.Time, ""))
+	storetest.Must(t, s.Roles.FreezeFor(storetest.Time, ""))
 	for i := 0; i < n; i += 2 {
 		storetest.Write(t, s, c.Next(fmt.Sprint(i), ""), storetest.Removal)
 	}
@@ -61,15 +59,15 @@ func TestReclaimRunsAutomatically(t *testing.T) {
 		t.Errorf("counts %+v %v", c, err)
 	}
 	for i := range uint64(n) {
-		if got := len(storetest.Found(t, s, storetest.MH(i*each+7))); got != int(i%2) {
+		if got := len(storetest.Found(t, s.State, storetest.MH(i*each+7))); got != int(i%2) {
 			t.Fatalf("record %d: %d found", i, got)
 		}
 	}
-	storetest.Must(t, storetest.Sound(s))
+	storetest.Must(t, storetest.Sound(s.State))
 }
 
 // settledBytes returns the size of the index without obsolete files.
-func settledBytes(s *state.State) int64 {
+func settledBytes(s *open.Layers) int64 {
 	st, err := s.Index.Stats(0)
 	if err != nil {
 		return 0
@@ -87,7 +85,7 @@ func TestReclaimKeepsWhatIsNotDurablyRemoved(t *testing.T) {
 	storetest.Write(t, s, c.Next("a", "m"), storetest.Content, storetest.MHs(0, 100)...)
 	storetest.Write(t, s, c.Next("b", "m"), storetest.Content, storetest.MHs(0, 100)...)
 	storetest.Write(t, s, c.Next("a", ""), storetest.Removal)
-	storetest.Must(t, records.Reclaim(t.Context(), s)) // also makes the removal of "a" durable
+	storetest.Must(t, records.Reclaim(t.Context(), s.State)) // also makes the removal of "a" durable
 	if ids, err := s.Index.Find(s.Index.HashOf(storetest.MH(0))); len(ids) != 1 || err != nil {
 		t.Errorf("the index leads to %v, %v; want the record that is left", ids, err)
 	}
@@ -97,11 +95,11 @@ func TestReclaimKeepsWhatIsNotDurablyRemoved(t *testing.T) {
 	storetest.Must(t, err)
 	s = storetest.Open(t, fs.CrashClone(vfs.CrashCloneCfg{}))
 	for i := range uint64(100) {
-		got := storetest.Found(t, s, storetest.MH(i))
+		got := storetest.Found(t, s.State, storetest.MH(i))
 		if len(got) > 1 || (len(got) == 1 && got["b"] != "m") {
 			t.Fatalf("found %v", got)
 		}
-		if p := chains.On(s).Progress("pub"); p.Mark.Pos < 40 && len(got) != 1 {
+		if p := s.Chains.ProgressSummary("pub"); storetest.Height(p.Mark.Ad) < 4 && len(got) != 1 {
 			t.Fatalf("multihash %d is lost although its removal is", i)
 		}
 	}

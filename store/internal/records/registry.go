@@ -7,6 +7,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/internal/content/facts"
+	"github.com/signpost-index/signpost/internal/content/segment"
 	"github.com/signpost-index/signpost/store/internal/engine"
 	"github.com/signpost-index/signpost/store/internal/rows"
 	"github.com/signpost-index/signpost/store/internal/state"
@@ -57,9 +58,9 @@ func ExtendedSetOf(x *facts.Extension) *rows.ExtendedSet {
 	return set
 }
 
-// SetExtension stores or deletes the extended providers of a context.
-func SetExtension(t *state.Tx, publisher peer.ID, x *facts.Extension) error {
-	w := rows.Extended{Register: rows.Register{Publisher: publisher}, Set: *ExtendedSetOf(x)}
+// SetExtension stores or deletes the extended providers of a context. at is the time of their entry.
+func SetExtension(t *state.Tx, publisher peer.ID, x *facts.Extension, at segment.Time) error {
+	w := rows.Extended{Register: writtenAt(publisher, at), Set: *ExtendedSetOf(x)}
 	// The summaries of popular multihashes depend on a context's extended providers, but are refreshed only when a record is modified.
 	id, err := recordID(t, x.Provider, x.ContextID)
 	if err != nil {
@@ -77,10 +78,11 @@ func DropExtension(t *state.Tx, publisher, provider peer.ID, contextID []byte) (
 	if err != nil || w.Publisher != publisher {
 		return false, err
 	}
-	return true, SetExtension(t, publisher, &facts.Extension{Provider: provider, ContextID: contextID})
+	return true, SetExtension(t, publisher, &facts.Extension{Provider: provider, ContextID: contextID}, 0)
 }
 
-// RemoveEmptyProvider is like Store.RemoveProvider, for a provider that has no items. hadItems says whether they have just been deleted.
+// RemoveEmptyProvider removes the registry entry, the extended providers and the relayed records of a provider that has no items.
+// hadItems says whether those have just been deleted. known reports whether the store had any data for the provider.
 func RemoveEmptyProvider(t *state.Tx, provider peer.ID, hadItems bool) (known bool, err error) {
 	entry, err := removeProvider(t, provider)
 	relayed, relayedErr := removeProvider(t, rows.Relayed(provider))

@@ -13,11 +13,9 @@ import (
 	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
 
-	"github.com/signpost-index/signpost/store/internal/chains"
 	"github.com/signpost-index/signpost/store/internal/open"
 	"github.com/signpost-index/signpost/store/internal/records"
 	"github.com/signpost-index/signpost/store/internal/rows"
-	"github.com/signpost-index/signpost/store/internal/state"
 	"github.com/signpost-index/signpost/store/internal/storetest"
 )
 
@@ -28,40 +26,47 @@ func TestRegistryReflectsNewestAds(t *testing.T) {
 	fs := vfs.NewMem()
 	s := storetest.Open(t, fs)
 	c := storetest.NewChain("pub", "prov")
-	ads := []records.Ad{c.Next("a", "m0"), c.Next("b", "m1"), c.Next("", ""), c.Next("a", "m3")}
-	effects := []records.Effect{
-		storetest.Updating(storetest.Content, records.ProviderUpdate{Addrs: []string{"/dns/old"}, Time: storetest.Time, Extended: storetest.Extended("x0")}),
-		storetest.Updating(storetest.Content, records.ProviderUpdate{Time: storetest.Time.Add(1), Extended: storetest.Extended("x1")}),
-		storetest.Updating(storetest.Address, records.ProviderUpdate{Addrs: []string{"/dns/new"}, Time: storetest.Time.Add(2), Extended: storetest.Extended("chain")}),
-		storetest.Updating(storetest.Metadata, records.ProviderUpdate{PublisherAddrs: []string{"/dns/pub"}, Time: storetest.Time.Add(3)}),
+	ads := []storetest.Ad{c.Next("a", "m0"), c.Next("b", "m1"), c.Next("", ""), c.Next("a", "m3")}
+	effects := []storetest.Effect{
+		storetest.Content.At("/dns/old").Extending(storetest.Extended("x0")),
+		storetest.Content.Extending(storetest.Extended("x1")),
+		storetest.Address.At("/dns/new").Extending(storetest.Extended("chain")),
+		storetest.Metadata,
 	}
-	for _, i := range []int{3, 1, 2, 0} {
-		storetest.Write(t, s, ads[i], effects[i])
+	start := time.Now().Truncate(time.Second)
+	for i, ad := range slices.Backward(ads) {
+		storetest.Write(t, s, ad, effects[i])
 	}
-	storetest.Must(t, chains.On(s).SetError("pub", "no answer", storetest.Time.Add(5)))
+	storetest.Must(t, s.Chains.SetPublisherAddrs("pub", []string{"/dns/pub"}))
+	storetest.Must(t, s.Chains.SetError("pub", "no answer", storetest.Time.Add(5)))
 	want := records.Provider{
-		ID: "prov", Addrs: []string{"/dns/new"}, LastAd: ads[3].Ad, LastAdTime: storetest.Time.Add(3),
+		ID: "prov", Addrs: []string{"/dns/new"}, LastAd: ads[3].CID,
 		Publisher: "pub", PublisherAddrs: []string{"/dns/pub"},
 		Extended:   storetest.Extended("chain"),
 		Contextual: []records.ContextualSet{{ContextID: []byte("a"), ExtendedSet: *storetest.Extended("x0")}, {ContextID: []byte("b"), ExtendedSet: *storetest.Extended("x1")}},
 		LastError:  "no answer", LastErrorTime: storetest.Time.Add(5),
 	}
-	check := func(s *state.State) {
+	check := func(s *open.Layers) {
 		t.Helper()
-		got, ok, err := records.On(s).Provider("prov")
+		got, ok, err := records.On(s.State).Provider("prov")
 		if err != nil || !ok {
 			t.Fatal(ok, err)
 		}
+		if got.LastAdTime.Before(start) {
+			t.Errorf("got the time %v for the last ad, want the time at which it was read", got.LastAdTime)
+		}
+		want.LastAdTime = got.LastAdTime
 		same := cmp.Comparer(func(a, b cid.Cid) bool { return a == b })
 		if diff := cmp.Diff(want, got, same); diff != "" {
 			t.Errorf("provider (-want +got):\n%s", diff)
 		}
-		all, err := records.On(s).Providers()
+		all, err := records.On(s.State).Providers()
 		if diff := cmp.Diff([]records.Provider{want}, all, same); diff != "" || err != nil {
 			t.Errorf("providers %v (-want +got):\n%s", err, diff)
 		}
-		chain, ctx, err := records.On(s).Extended("prov", []byte("b"))
-		if err != nil || !cmp.Equal(chain, want.Extended, fromAnyAd) || !cmp.Equal(*ctx, want.Contextual[1].ExtendedSet, fromAnyAd) || chain.Pos == ctx.Pos || chain.Publisher != ctx.Publisher {
+		chain, ctx, err := records.On(s.State).Extended("prov", []byte("b"))
+		if err != nil || !cmp.Equal(chain, want.Extended, fromAnyAd) || !cmp.Equal(*ctx, want.Contextual[1].ExtendedSet, fromAnyAd) ||
+			chain.Pos == ctx.Pos || chain.Publisher != ctx.Publisher {
 			t.Errorf("extended %v %v %v", chain, ctx, err)
 		}
 	}
@@ -70,17 +75,17 @@ func TestRegistryReflectsNewestAds(t *testing.T) {
 	s = storetest.Open(t, fs)
 	check(s)
 
-	storetest.Write(t, s, c.Next("a", ""), storetest.Updating(storetest.Removal, records.ProviderUpdate{}))
-	storetest.Write(t, s, c.Next("", ""), storetest.Updating(storetest.Address, records.ProviderUpdate{Extended: &rows.ExtendedSet{}}))
-	p, _, err := records.On(s).Provider("prov")
+	storetest.Write(t, s, c.Next("a", ""), storetest.Removal)
+	storetest.Write(t, s, c.Next("", ""), storetest.Address.Extending(&rows.ExtendedSet{}))
+	p, _, err := records.On(s.State).Provider("prov")
 	if err != nil || p.Extended != nil || len(p.Contextual) != 1 || string(p.Contextual[0].ContextID) != "b" {
 		t.Errorf("after removals: %+v, %v", p, err)
 	}
-	storetest.Must(t, chains.On(s).SetError("pub", "", storetest.Time))
-	if p, _, _ := records.On(s).Provider("prov"); p.LastError != "" || !p.LastErrorTime.IsZero() {
+	storetest.Must(t, s.Chains.SetError("pub", "", storetest.Time))
+	if p, _, _ := records.On(s.State).Provider("prov"); p.LastError != "" || !p.LastErrorTime.IsZero() {
 		t.Errorf("error is still %q", p.LastError)
 	}
-	if _, ok, err := records.On(s).Provider("nobody"); ok || err != nil {
+	if _, ok, err := records.On(s.State).Provider("nobody"); ok || err != nil {
 		t.Error(ok, err)
 	}
 }
@@ -90,16 +95,16 @@ func TestRegisterProviderKeepsNewerData(t *testing.T) {
 	c := storetest.NewChain("pub", "prov")
 	given := records.Provider{ID: "prov", Addrs: []string{"/dns/given"}, LastAd: storetest.CID(1), LastAdTime: storetest.Time, Publisher: "pub",
 		PublisherAddrs: []string{"/dns/pub"}, Extended: storetest.Extended("x"), FrozenAt: storetest.CID(1), LastError: "theirs"}
-	storetest.Must(t, records.On(s).RegisterProvider(given))
-	p, _, err := records.On(s).Provider("prov")
+	storetest.Must(t, records.On(s.State).RegisterProvider(given))
+	p, _, err := records.On(s.State).Provider("prov")
 	if err != nil || !slices.Equal(p.Addrs, given.Addrs) || p.LastAd != given.LastAd || !slices.Equal(p.PublisherAddrs, given.PublisherAddrs) ||
 		p.Extended == nil || p.FrozenAt.Defined() || p.LastError != "" {
 		t.Errorf("registered as %+v, %v", p, err)
 	}
 	ad := c.Next("a", "m")
-	storetest.Write(t, s, ad, storetest.Updating(storetest.Content, records.ProviderUpdate{Addrs: []string{"/dns/own"}, Time: storetest.Time.Add(1), Extended: storetest.Extended("y")}))
-	storetest.Must(t, records.On(s).RegisterProvider(given))
-	if p, _, _ := records.On(s).Provider("prov"); p.LastAd != ad.Ad || p.Addrs[0] != "/dns/own" {
+	storetest.Write(t, s, ad, storetest.Content.At("/dns/own").Extending(storetest.Extended("y")))
+	storetest.Must(t, records.On(s.State).RegisterProvider(given))
+	if p, _, _ := records.On(s.State).Provider("prov"); p.LastAd != ad.CID || p.Addrs[0] != "/dns/own" {
 		t.Errorf("an older registration won: %+v", p)
 	}
 }
@@ -108,11 +113,11 @@ func TestPublisherAddrs(t *testing.T) {
 	fs := vfs.NewMem()
 	s := storetest.Open(t, fs)
 	addrs := []string{"/dns/a", "/dns/b"}
-	storetest.Must(t, chains.On(s).SetPublisherAddrs("pub", addrs))
+	storetest.Must(t, s.Chains.SetPublisherAddrs("pub", addrs))
 	addrs[0] = "changed by the caller"
 	storetest.Must(t, s.Close())
 	s = storetest.Open(t, fs)
-	if got := fmt.Sprint(chains.On(s).PublisherAddrs("pub"), chains.On(s).PublisherAddrs("nobody")); got != "[/dns/a /dns/b] []" {
+	if got := fmt.Sprint(s.Chains.PublisherAddrs("pub"), s.Chains.PublisherAddrs("nobody")); got != "[/dns/a /dns/b] []" {
 		t.Error(got)
 	}
 }
@@ -122,13 +127,13 @@ func TestPublisherAddrs(t *testing.T) {
 func TestOverrideWithoutProvidersHidesTheChain(t *testing.T) {
 	s := storetest.Open(t, vfs.NewMem())
 	c := storetest.NewChain("pub", "prov")
-	storetest.Write(t, s, c.Next("a", "md"), storetest.Updating(storetest.Content, records.ProviderUpdate{Extended: &rows.ExtendedSet{Override: true}}))
-	_, set, err := records.On(s).Extended("prov", []byte("a"))
+	storetest.Write(t, s, c.Next("a", "md"), storetest.Content.Extending(&rows.ExtendedSet{Override: true}))
+	_, set, err := records.On(s.State).Extended("prov", []byte("a"))
 	if err != nil || set == nil || !set.Override {
 		t.Fatalf("override: %+v, %v", set, err)
 	}
 	storetest.Write(t, s, c.Next("a", ""), storetest.Removal)
-	if _, set, err = records.On(s).Extended("prov", []byte("a")); err != nil || set != nil {
+	if _, set, err = records.On(s.State).Extended("prov", []byte("a")); err != nil || set != nil {
 		t.Fatalf("after removal: %+v, %v", set, err)
 	}
 }
@@ -141,27 +146,27 @@ func TestRegisteredProvidersAreBounded(t *testing.T) {
 	defer func() { storetest.Must(t, s.Close()) }()
 	name := func(n uint64) peer.ID { return peer.ID(fmt.Sprint("provider-", n)) }
 	for n := uint64(1); n <= 3; n++ {
-		storetest.Must(t, records.On(s).Register(name(n), []string{"/dns/a"}, n, 0))
+		storetest.Must(t, records.On(s.State).Register(name(n), []string{"/dns/a"}, n, 0))
 	}
-	if err := records.On(s).Register(name(4), nil, 4, 0); !errors.Is(err, records.ErrTooMany) {
+	if err := records.On(s.State).Register(name(4), nil, 4, 0); !errors.Is(err, records.ErrTooMany) {
 		t.Errorf("a fourth: %v", err)
 	}
-	if err := records.On(s).Register(name(1), nil, 1, 0); !errors.Is(err, records.ErrOldSequence) {
+	if err := records.On(s.State).Register(name(1), nil, 1, 0); !errors.Is(err, records.ErrOldSequence) {
 		t.Errorf("again with the same number: %v", err)
 	}
-	storetest.Must(t, records.On(s).Register(name(1), []string{"/dns/b"}, 10, 0))
+	storetest.Must(t, records.On(s.State).Register(name(1), []string{"/dns/b"}, 10, 0))
 	c := storetest.NewChain("pub", name(2))
-	storetest.Write(t, s, c.Next("a", "m"), storetest.Updating(storetest.Content, records.ProviderUpdate{Time: storetest.Time}), storetest.MH(1))
-	storetest.Must(t, records.On(s).Register(name(4), []string{"/dns/a"}, 4, 4)) // expires the registrations of providers 2 and 3
+	storetest.Write(t, s, c.Next("a", "m"), storetest.Content, storetest.MH(1))
+	storetest.Must(t, records.On(s.State).Register(name(4), []string{"/dns/a"}, 4, 4)) // expires the registrations of providers 2 and 3
 	for n, want := range map[uint64][]string{1: {"/dns/b"}, 2: {"/dns/a"}, 4: {"/dns/a"}} {
-		if addrs, _, ok, err := records.On(s).ProviderEntry(name(n)); err != nil || !ok || !slices.Equal(addrs, want) {
+		if addrs, _, ok, err := records.On(s.State).ProviderEntry(name(n)); err != nil || !ok || !slices.Equal(addrs, want) {
 			t.Errorf("%d: %v %v %v", n, addrs, ok, err)
 		}
 	}
-	if _, _, ok, err := records.On(s).ProviderEntry(name(3)); err != nil || ok {
+	if _, _, ok, err := records.On(s.State).ProviderEntry(name(3)); err != nil || ok {
 		t.Errorf("3 was not forgotten: %v", err)
 	}
-	storetest.Must(t, storetest.Sound(s))
+	storetest.Must(t, storetest.Sound(s.State))
 }
 
 // TestProviderViewReflectsUpdates checks that ProviderView reflects each kind of update, and that each update increments Changes.
@@ -171,7 +176,7 @@ func TestProviderViewReflectsUpdates(t *testing.T) {
 	before := s.Changes.Load()
 	view := func() records.ProviderView {
 		t.Helper()
-		v, err := records.On(s).ProviderView("prov")
+		v, err := records.On(s.State).ProviderView("prov")
 		storetest.Must(t, err)
 		if now := s.Changes.Load(); now == before {
 			t.Error("Changes has not moved")
@@ -180,56 +185,43 @@ func TestProviderViewReflectsUpdates(t *testing.T) {
 		}
 		return v
 	}
-	if v, err := records.On(s).ProviderView("prov"); err != nil || v.Known {
+	if v, err := records.On(s.State).ProviderView("prov"); err != nil || v.Known {
 		t.Errorf("%+v, %v", v, err)
 	}
-	storetest.Write(t, s, c.Next("a", "m"), records.Effect{Kind: records.EffectContent, Verdict: rows.Applied, Provider: &records.ProviderUpdate{Addrs: []string{"/ip4/1.2.3.4/tcp/1"}}}, storetest.MHs(0, 3)...)
+	storetest.Write(t, s, c.Next("a", "m"), storetest.Content.At("/ip4/1.2.3.4/tcp/1"), storetest.MHs(0, 3)...)
 	if v := view(); !v.Known || len(v.Addrs) != 1 || v.Publisher != "pub" || v.Chain != nil || v.Contextual {
 		t.Errorf("%+v", v)
 	}
 	set := &rows.ExtendedSet{Providers: []rows.ExtendedProvider{{ID: "other"}}}
-	storetest.Write(t, s, c.Next("a", "m"), records.Effect{Kind: records.EffectContent, Verdict: rows.Applied, Provider: &records.ProviderUpdate{Extended: set}})
+	storetest.Write(t, s, c.Next("a", "m"), storetest.Content.Extending(set))
 	if v := view(); v.Chain != nil || !v.Contextual {
 		t.Errorf("%+v", v)
 	}
 	chain := c.Next("", "")
-	storetest.Write(t, s, chain, records.Effect{Kind: records.EffectNone, Verdict: rows.Applied, Provider: &records.ProviderUpdate{Extended: set}})
+	storetest.Write(t, s, chain, storetest.Address.Extending(set))
 	if v := view(); v.Chain == nil || len(v.Chain.Providers) != 1 || !v.Contextual {
 		t.Errorf("%+v", v)
 	}
 }
 
-// TestRegisterProviderFollowsTheChainWhenClocksDiffer copies a provider's registry entry from another indexer to a store that has its
-// own entry, and checks which of the two is kept. The store's own entry comes from the ad with index 1.
-func TestRegisterProviderFollowsTheChainWhenClocksDiffer(t *testing.T) {
-	const year = 365 * 24 * time.Hour
-	now := time.Now()
+// TestRegisterProviderDistrustsTheFuture copies a provider's registry entry from another indexer to a store that has its own entry, and
+// checks which of the two is kept.
+func TestRegisterProviderDistrustsTheFuture(t *testing.T) {
 	for name, test := range map[string]struct {
-		copied      int // index of the ad that the copied entry comes from, or -1 if this store does not know that ad
-		own, theirs time.Time
-		want        string
+		ahead time.Duration
+		want  string
 	}{
-		"older ad, their clock is ahead":  {0, now.Add(-2 * time.Hour), now.Add(-time.Hour), "/dns/own"},
-		"newer ad, their clock is behind": {2, now, now.Add(-time.Hour), "/dns/theirs"},
-		"newer ad, our clock was ahead":   {2, now.Add(year), now, "/dns/theirs"},
-		"unknown ad, dated in the future": {-1, now, now.Add(year), "/dns/own"},
-		"unknown ad, with correct clocks": {-1, now.Add(-time.Hour), now, "/dns/theirs"},
+		"older":               {-time.Hour, "/dns/own"},
+		"newer":               {time.Second, "/dns/theirs"},
+		"dated in the future": {365 * 24 * time.Hour, "/dns/own"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := storetest.Open(t, vfs.NewMem())
-			c := storetest.NewChain("pub", "prov")
-			ads := []records.Ad{c.Next("a", "m"), c.Next("b", "m"), c.Next("c", "m")}
-			storetest.Write(t, s, ads[0], storetest.Content)
-			update := records.ProviderUpdate{Addrs: []string{"/dns/own"}, Time: test.own}
-			storetest.Write(t, s, ads[1], storetest.Updating(storetest.Content, update))
-			storetest.Write(t, s, ads[2], storetest.Content)
-			given := records.Provider{ID: "prov", Addrs: []string{"/dns/theirs"}, LastAdTime: test.theirs, Publisher: "pub"}
-			given.LastAd = storetest.CID(1)
-			if test.copied >= 0 {
-				given.LastAd = ads[test.copied].Ad
-			}
-			storetest.Must(t, records.On(s).RegisterProvider(given))
-			if p, _, err := records.On(s).Provider("prov"); err != nil || !slices.Equal(p.Addrs, []string{test.want}) {
+			storetest.Write(t, s, storetest.NewChain("pub", "prov").Next("a", "m"), storetest.Content.At("/dns/own"))
+			given := records.Provider{ID: "prov", Addrs: []string{"/dns/theirs"}, Publisher: "pub"}
+			given.LastAd, given.LastAdTime = storetest.CID(1), time.Now().Add(test.ahead)
+			storetest.Must(t, records.On(s.State).RegisterProvider(given))
+			if p, _, err := records.On(s.State).Provider("prov"); err != nil || !slices.Equal(p.Addrs, []string{test.want}) {
 				t.Errorf("addresses %v, error %v, want %s", p.Addrs, err, test.want)
 			}
 		})

@@ -12,7 +12,6 @@ import (
 
 	"github.com/signpost-index/signpost/ingest/metadata"
 	"github.com/signpost-index/signpost/store/internal/engine"
-	"github.com/signpost-index/signpost/store/internal/exchange"
 	"github.com/signpost-index/signpost/store/internal/postings"
 	"github.com/signpost-index/signpost/store/internal/rows"
 	"github.com/signpost-index/signpost/store/internal/state"
@@ -75,7 +74,7 @@ type scan struct {
 
 	forwards []forward
 	keys     []groupKey // keys of the groups, in the order in which the groups were found
-	refs     map[groupKey]*[]exchange.Ref
+	refs     map[groupKey]*[]Ref
 
 	// contextual caches the results of providerIfContextual, keyed by the provider's number.
 	contextual map[uint32]peer.ID
@@ -83,14 +82,14 @@ type scan struct {
 	rowsRead, rowsLeft int // progress of the current pass
 	protocols          []byte
 	lastKey            groupKey // group of the previous record; cached because the next record usually has the same group
-	lastRefs           *[]exchange.Ref
+	lastRefs           *[]Ref
 	lastPeer           peer.ID // cached value of contextual[lastKey.provider]
 }
 
 // scanRecords reads the records for the given posting IDs, which must be in ascending order. Like lookup.liveRecord, it
 // skips the IDs of removed postings, and records without metadata.
 func scanRecords(s *state.State, r engine.Reader, ids []uint64) (*scan, error) {
-	sc := &scan{s: s, r: r, refs: make(map[groupKey]*[]exchange.Ref), contextual: make(map[uint32]peer.ID)}
+	sc := &scan{s: s, r: r, refs: make(map[groupKey]*[]Ref), contextual: make(map[uint32]peer.ID)}
 	var err error
 	if sc.extended, err = engine.NewCursor(r, rows.PrefixExtended); err != nil {
 		return nil, err
@@ -174,28 +173,28 @@ func (sc *scan) add(id uint64, head *rows.RecordHead) (err error) {
 		sc.lastKey = key
 		sc.lastRefs = sc.refs[key]
 		if sc.lastRefs == nil {
-			sc.lastRefs = new([]exchange.Ref)
+			sc.lastRefs = new([]Ref)
 			sc.refs[key] = sc.lastRefs
 			sc.keys = append(sc.keys, key)
 		}
 	}
-	if refs := *sc.lastRefs; len(refs) == cap(refs) && len(refs) >= exchange.MaxFew {
+	if refs := *sc.lastRefs; len(refs) == cap(refs) && len(refs) >= MaxFew {
 		// Growing the slice in append's small steps would dominate the time of the scan, so extrapolate the final size
 		// of the group.
 		expected := int(float64(sc.rowsLeft) * float64(len(refs)) / float64(max(sc.rowsRead, len(refs))))
 		*sc.lastRefs = slices.Grow(refs, expected+len(refs))
 	}
-	*sc.lastRefs = append(*sc.lastRefs, exchange.Ref{
+	*sc.lastRefs = append(*sc.lastRefs, Ref{
 		ID:       id,
 		Pos:      uint64(head.Pos),
-		Context:  exchange.Fingerprint(head.ContextID),
-		Metadata: exchange.Fingerprint(head.Metadata),
+		Context:  Fingerprint(head.ContextID),
+		Metadata: Fingerprint(head.Metadata),
 	})
 	return nil
 }
 
 // takeGroup removes a group from the scan, and returns its records sorted by newestFirst.
-func (sc *scan) takeGroup(key groupKey) []exchange.Ref {
+func (sc *scan) takeGroup(key groupKey) []Ref {
 	found := sc.refs[key]
 	if found == nil {
 		return nil
@@ -213,7 +212,7 @@ func (sc *scan) takeGroup(key groupKey) []exchange.Ref {
 // sortNearlySorted sorts refs by newestFirst. Record IDs are allocated almost in the order of the ads, so an insertion
 // sort is usually several times faster than a general sort. If the insertion sort needs too many moves,
 // sortNearlySorted falls back to a general sort.
-func sortNearlySorted(refs []exchange.Ref) {
+func sortNearlySorted(refs []Ref) {
 	movesLeft := 32 * len(refs)
 	for i := 1; i < len(refs); i++ {
 		ref := refs[i]

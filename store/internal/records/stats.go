@@ -23,8 +23,8 @@ type Stats struct {
 	RowsBytes     int64
 	LogBytes      int64
 	ObsoleteBytes int64
-	// RecordsBytes and LedgerBytes are portions of RowsBytes, estimated from sstable blocks. They exclude data
-	// that has not been flushed.
+	// RecordsBytes and LedgerBytes are portions of RowsBytes, estimated from sstable blocks. They exclude data that has not been
+	// flushed. LedgerBytes counts the entries of the logs and their indexes, which grow with the chains' history.
 	RecordsBytes, LedgerBytes int64
 
 	// Sublevels is the number of sublevels in level 0 of the index, which measures the compaction backlog.
@@ -60,10 +60,13 @@ func (c *Store) Stats() (Stats, error) {
 	st.LogBytes = s.Log.Size()
 	st.Bytes = st.PostingsBytes + st.RowsBytes + st.LogBytes
 	st.ObsoleteBytes = int64(sample.ObsoleteBytes + m.Table.ObsoleteSize + m.Table.ZombieSize)
-	for prefix, bytes := range map[byte]*int64{
+	parts := map[byte]*int64{
 		rows.PrefixRecord: &st.RecordsBytes, rows.PrefixContext: &st.RecordsBytes, rows.PrefixGeneration: &st.RecordsBytes,
-		rows.PrefixLedger: &st.LedgerBytes,
-	} {
+	}
+	for _, prefix := range rows.LedgerPrefixes {
+		parts[prefix] = &st.LedgerBytes
+	}
+	for prefix, bytes := range parts {
 		n, err := s.Rows.EstimateDiskUsage([]byte{prefix}, []byte{prefix + 1})
 		if err != nil {
 			return Stats{}, fmt.Errorf("estimate size of rows: %w", err)

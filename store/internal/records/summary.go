@@ -9,7 +9,6 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/store/internal/engine"
-	"github.com/signpost-index/signpost/store/internal/exchange"
 	"github.com/signpost-index/signpost/store/internal/rows"
 	"github.com/signpost-index/signpost/store/internal/state"
 )
@@ -24,7 +23,7 @@ type summary struct {
 	ids      []uint64  // the IDs in all postings of the multihash, ascending, including IDs without a record
 	forwards []forward // the IDs that differ from their record's ID, sorted by the record's ID
 	keys     []groupKey
-	groups   []exchange.Group // groups[i] has the key keys[i]
+	groups   []Group // groups[i] has the key keys[i]
 }
 
 // forward maps the ID in a posting to the ID of its record. It is needed only if the two IDs differ.
@@ -70,7 +69,7 @@ func (m *summary) update(s *state.State, r engine.Reader, postingIDs, modifiedID
 	slices.SortFunc(next.forwards, func(a, b forward) int { return cmp.Compare(a.record, b.record) })
 
 	var unread []int // groups whose newest record has to be read
-	add := func(key groupKey, old exchange.Group, added []exchange.Ref) {
+	add := func(key groupKey, old Group, added []Ref) {
 		refs := mergeRefs(withoutStale(old.Refs, stale), added)
 		if len(refs) == 0 {
 			return
@@ -79,13 +78,13 @@ func (m *summary) update(s *state.State, r engine.Reader, postingIDs, modifiedID
 			unread = append(unread, len(next.groups))
 		}
 		next.keys = append(next.keys, key)
-		next.groups = append(next.groups, exchange.Group{Newest: old.Newest, Extended: key.extended != 0, Refs: refs})
+		next.groups = append(next.groups, Group{Newest: old.Newest, Extended: key.extended != 0, Refs: refs})
 	}
 	for i, key := range m.keys {
 		add(key, m.groups[i], found.takeGroup(key))
 	}
 	for _, key := range found.keys {
-		add(key, exchange.Group{}, found.takeGroup(key))
+		add(key, Group{}, found.takeGroup(key))
 	}
 	return next, next.readNewest(s, r, unread)
 }
@@ -118,7 +117,7 @@ func (m *summary) invalidate(ids, modified []uint64) (stale, reread []uint64, fo
 
 // readNewest sets the Newest field of the groups with the given indexes.
 func (m *summary) readNewest(s *state.State, r engine.Reader, groups []int) error {
-	refs := make([]exchange.Ref, len(groups))
+	refs := make([]Ref, len(groups))
 	for i, g := range groups {
 		refs[i] = m.groups[g].Refs[0]
 	}
@@ -151,7 +150,7 @@ func (m *summary) bytes() int64 {
 
 // readRefs reads the records that refs point to. It reads them in key order, and bypasses the record cache. The i-th
 // result belongs to refs[i]. It is nil if r does not contain the record, or contains a different version of it.
-func readRefs(s *state.State, r engine.Reader, refs []exchange.Ref) ([]*Value, error) {
+func readRefs(s *state.State, r engine.Reader, refs []Ref) ([]*Value, error) {
 	if len(refs) == 0 {
 		return nil, nil
 	}
@@ -190,7 +189,7 @@ func readRefs(s *state.State, r engine.Reader, refs []exchange.Ref) ([]*Value, e
 
 // newestFirst is a comparison function for the records of one publisher. It sorts by the position of each record's last
 // ad, and then by record ID, both in descending order.
-func newestFirst(a, b exchange.Ref) int {
+func newestFirst(a, b Ref) int {
 	if a.Pos != b.Pos {
 		return cmp.Compare(b.Pos, a.Pos)
 	}
@@ -199,8 +198,8 @@ func newestFirst(a, b exchange.Ref) int {
 
 // withoutStale returns refs with the references to stale IDs removed. It does not modify refs, but may return the same
 // slice.
-func withoutStale(refs []exchange.Ref, stale []uint64) []exchange.Ref {
-	isStale := func(ref exchange.Ref) bool {
+func withoutStale(refs []Ref, stale []uint64) []Ref {
+	isStale := func(ref Ref) bool {
 		return ref.ID >= stale[0] && ref.ID <= stale[len(stale)-1] && contains(stale, ref.ID)
 	}
 	if len(stale) == 0 || !slices.ContainsFunc(refs, isStale) {
@@ -211,14 +210,14 @@ func withoutStale(refs []exchange.Ref, stale []uint64) []exchange.Ref {
 
 // mergeRefs returns the union of two lists that are sorted by newestFirst. If one list is empty, it returns the other
 // list without copying.
-func mergeRefs(a, b []exchange.Ref) []exchange.Ref {
+func mergeRefs(a, b []Ref) []Ref {
 	if len(a) == 0 {
 		return b
 	}
 	if len(b) == 0 {
 		return a
 	}
-	merged := make([]exchange.Ref, 0, len(a)+len(b))
+	merged := make([]Ref, 0, len(a)+len(b))
 	for _, ref := range b {
 		n, duplicate := slices.BinarySearchFunc(a, ref, newestFirst)
 		merged = append(merged, a[:n]...)

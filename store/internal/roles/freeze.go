@@ -32,8 +32,8 @@ func (c *Store) FrozenSince() (at time.Time, why string) {
 // Freeze is like FreezeFor with an empty reason.
 func (c *Store) Freeze(at time.Time) error { return c.FreezeFor(at, "") }
 
-// FreezeFor freezes the store and records the reason, truncated to 1 KiB. Afterward no Put succeeds, even on
-// existing writers. Freezing a frozen store changes nothing.
+// FreezeFor freezes the store and records the reason, truncated to 1 KiB. Afterward no Put succeeds, even in
+// a running upload. Freezing a frozen store changes nothing.
 //
 // When FreezeFor returns nil, the freeze is durable. Each provider's FrozenAt is then the progress that the store
 // reports for the provider's publisher, and all content up to that point is durable too. After an error, the store is
@@ -41,13 +41,7 @@ func (c *Store) Freeze(at time.Time) error { return c.FreezeFor(at, "") }
 func (c *Store) FreezeFor(at time.Time, why string) error {
 	return c.setFrozen("freeze", true, func(t *state.Tx) error {
 		for id, p := range t.Committed().Publishers() {
-			err := errors.Join(setFrozenAt(t, id, t.Stand(id)), noteAbove(t, p.Assignment, true), chains.InterruptFetch(t, id))
-			// During the freeze, the store skips the content of reprocessed ads too. Restart the requests, so that
-			// their ads are queued again after the freeze.
-			if w := t.Requests(id); w.BearsOnMark() {
-				err = errors.Join(err, t.SetRequests(id, w.Restarted()))
-			}
-			if err != nil {
+			if err := setFrozenAt(t, id, p.Progress.Stand()); err != nil {
 				return err
 			}
 		}
@@ -55,17 +49,11 @@ func (c *Store) FreezeFor(at time.Time, why string) error {
 	})
 }
 
-// Unfreeze ends the freeze, and requests reprocessing of the ads that were skipped during the freeze. It does not do so
-// for publishers that have been closed for handoff. The change is durable when Unfreeze returns nil.
+// Unfreeze ends the freeze, so that the additions that have waited become due. The change is durable when Unfreeze returns nil.
 func (c *Store) Unfreeze() error {
 	return c.setFrozen("unfreeze", false, func(t *state.Tx) error {
-		for id, p := range t.Committed().Publishers() {
-			if p.Assignment.Role != rows.RoleHolder {
-				if err := revisitSkipped(t, id, p.Info.Frozen); err != nil {
-					return err
-				}
-			}
-			if err := errors.Join(setFrozenAt(t, id, rows.Stand{}), noteAbove(t, p.Assignment, false)); err != nil {
+		for id := range t.Committed().Publishers() {
+			if err := setFrozenAt(t, id, rows.Stand{}); err != nil {
 				return err
 			}
 		}
@@ -80,26 +68,22 @@ func (c *Store) Unfreeze() error {
 // the freeze in the log.
 func (c *Store) setFrozen(operation string, frozen bool, changeFn func(*state.Tx) error) error {
 	s := c.s
-	return s.Administer(operation, func() error {
+	err := s.Administer(operation, func() error {
 		if s.Frozen.Load() == frozen {
 			return engine.ErrStop
 		}
-		before, err := updateWithSnapshot(s, changeFn)
-		if err != nil {
+		if err := s.UpdateWithoutPuts(changeFn); err != nil {
 			return err
 		}
-		defer before.Close() // it fails only if it is closed twice
-		err = s.Syncer.Sync()
-		if err == nil {
-			s.Frozen.Store(frozen)
-			s.ChangeLog.NoteAll()
-			s.Config.Logger.Info(map[bool]string{true: "frozen", false: "unfrozen"}[frozen], "mhs", s.CurrentCounts().Postings)
+		if err := s.Syncer.Sync(); err != nil {
+			return err
 		}
-		if err == nil && frozen {
-			err = claimSpans(s, before)
-		}
-		return err
+		s.Frozen.Store(frozen)
+		s.ChangeLog.NoteAll()
+		s.Config.Logger.Info(map[bool]string{true: "frozen", false: "unfrozen"}[frozen], "mhs", s.CurrentCounts().Postings)
+		return nil
 	})
+	return errors.Join(err, chains.Refresh(c.chains))
 }
 
 func setFrozenAt(t *state.Tx, id peer.ID, at rows.Stand) error {

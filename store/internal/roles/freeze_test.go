@@ -11,34 +11,31 @@ import (
 	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
 
-	"github.com/signpost-index/signpost/store/internal/apply"
-	"github.com/signpost-index/signpost/store/internal/chains"
 	"github.com/signpost-index/signpost/store/internal/engine"
 	"github.com/signpost-index/signpost/store/internal/integrity"
+	"github.com/signpost-index/signpost/store/internal/open"
 	"github.com/signpost-index/signpost/store/internal/records"
-	"github.com/signpost-index/signpost/store/internal/roles"
 	"github.com/signpost-index/signpost/store/internal/rows"
-	"github.com/signpost-index/signpost/store/internal/state"
 	"github.com/signpost-index/signpost/store/internal/storetest"
 )
 
 func TestFreezeStopsPutsOfOpenWriters(t *testing.T) {
 	s := storetest.Open(t, vfs.NewMem())
 	c := storetest.NewChain("pub", "prov")
-	w, err := apply.Begin(s, c.Next("a", "m"))
+	w, err := storetest.Begin(s, c.Next("a", "m"))
 	storetest.Must(t, err)
 	storetest.Must(t, w.Put(storetest.MHs(0, 10)))
-	storetest.Must(t, roles.On(s).FreezeFor(storetest.Time, ""))
+	storetest.Must(t, s.Roles.FreezeFor(storetest.Time, ""))
 	if err := w.Put(storetest.MHs(10, 10)); !errors.Is(err, engine.ErrFrozen) {
 		t.Errorf("put after freeze: %v, want ErrFrozen", err)
 	}
 	if err := w.Put(nil); !errors.Is(err, engine.ErrFrozen) {
 		t.Errorf("empty put after freeze: %v, want ErrFrozen", err)
 	}
-	if _, err := storetest.TryWrite(s, c.Next("b", "m"), storetest.Content, storetest.MH(20)); !errors.Is(err, engine.ErrFrozen) {
+	if err := storetest.TryWrite(s, c.Next("b", "m"), storetest.Content, storetest.MH(20)); !errors.Is(err, engine.ErrFrozen) {
 		t.Errorf("put of a writer begun after freeze: %v, want ErrFrozen", err)
 	}
-	storetest.Must(t, roles.On(s).Unfreeze())
+	storetest.Must(t, s.Roles.Unfreeze())
 	if err := w.Put(storetest.MHs(10, 10)); err != nil {
 		t.Errorf("put after unfreeze: %v", err)
 	}
@@ -49,21 +46,20 @@ func TestFrozenStoreAppliesRemovalsMetadataAndAddresses(t *testing.T) {
 	c := storetest.NewChain("pub", "prov")
 	storetest.Write(t, s, c.Next("a", "m1"), storetest.Content, storetest.MH(1))
 	storetest.Write(t, s, c.Next("b", "m1"), storetest.Content, storetest.MH(1))
-	storetest.Must(t, roles.On(s).FreezeFor(storetest.Time, ""))
+	storetest.Must(t, s.Roles.FreezeFor(storetest.Time, ""))
 	storetest.Write(t, s, c.Next("a", "m2"), storetest.Metadata)
 	storetest.Write(t, s, c.Next("b", ""), storetest.Removal)
 	moved := c.Next("", "")
-	e := storetest.Address
-	e.Provider = &records.ProviderUpdate{Addrs: []string{"/ip4/1.2.3.4/tcp/5"}}
+	e := storetest.Address.At("/ip4/1.2.3.4/tcp/5")
 	storetest.Write(t, s, moved, e)
-	if got := storetest.Found(t, s, storetest.MH(1)); len(got) != 1 || got["a"] != "m2" {
+	if got := storetest.Found(t, s.State, storetest.MH(1)); len(got) != 1 || got["a"] != "m2" {
 		t.Errorf("found %v, want a:m2", got)
 	}
-	if p, _, err := records.On(s).Provider("prov"); err != nil || len(p.Addrs) != 1 || p.LastAd != moved.Ad {
+	if p, _, err := records.On(s.State).Provider("prov"); err != nil || len(p.Addrs) != 1 || p.LastAd != moved.CID {
 		t.Errorf("provider %+v, %v", p, err)
 	}
-	if p := chains.On(s).Progress("pub"); p.Mark != moved.AdRef {
-		t.Errorf("mark %v, want %v", p.Mark.Pos, moved.Pos)
+	if p := s.Chains.ProgressSummary("pub"); p.Mark.Ad != moved.CID {
+		t.Errorf("mark %v, want %v", p.Mark.Ad, moved.CID)
 	}
 }
 
@@ -72,67 +68,66 @@ func TestContentSkippedWhileFrozenChangesOnlyWhatIsHeld(t *testing.T) {
 	c := storetest.NewChain("pub", "prov")
 	storetest.Write(t, s, c.Next("held", "m1"), storetest.Content, storetest.MH(1))
 	partial := c.Next("partial", "m1")
-	w, err := apply.Begin(s, partial)
+	w, err := storetest.Begin(s, partial)
 	storetest.Must(t, err)
 	storetest.Must(t, w.Put(storetest.MHs(2, 1)))
-	storetest.Must(t, roles.On(s).FreezeFor(storetest.Time, ""))
-	skipped := records.Effect{Kind: records.EffectMetadata, Verdict: rows.SkippedFrozen, Reason: "frozen"}
-	if _, err := w.Commit(skipped); err != nil {
-		t.Fatal(err)
+	storetest.Must(t, s.Roles.FreezeFor(storetest.Time, ""))
+	if err := w.Commit(); !errors.Is(err, engine.ErrFrozen) {
+		t.Fatalf("commit after freeze: %v, want ErrFrozen", err)
 	}
 	again := c.Next("held", "m2")
-	storetest.Write(t, s, again, skipped)
-	storetest.Write(t, s, c.Next("new", "m3"), skipped)
-	if got := storetest.Found(t, s, storetest.MH(1)); len(got) != 1 || got["held"] != "m2" {
+	storetest.Must(t, storetest.Record(s, again, c.Next("new", "m3")))
+	if got := storetest.Found(t, s.State, storetest.MH(1)); len(got) != 1 || got["held"] != "m2" {
 		t.Errorf("found %v, want held:m2", got)
 	}
-	if got := storetest.Found(t, s, storetest.MH(2)); len(got) != 0 {
+	if got := storetest.Found(t, s.State, storetest.MH(2)); len(got) != 0 {
 		t.Errorf("found %v of an ad skipped half way", got)
 	}
-	st, err := records.On(s).Stats()
+	st, err := records.On(s.State).Stats()
 	if err != nil || st.Records != 1 || st.Postings != 1 {
 		t.Errorf("stats %+v, %v; want one record, one posting", st, err)
 	}
-	if got, _, err := chains.On(s).AdState(again.Ad); err != nil || got.Verdict != rows.SkippedFrozen || got.Indexed() || got.Reason != "frozen" {
+	if got, _, err := s.Chains.AdState(again.CID); err != nil || got.Verdict != rows.SkippedFrozen {
 		t.Errorf("state %+v, %v", got, err)
 	}
-	storetest.Must(t, storetest.Sound(s))
+	storetest.Must(t, storetest.Sound(s.State))
 }
 
 func TestFrozenAtIsDurableCheckpoint(t *testing.T) {
 	fs := vfs.NewCrashableMem()
 	s := storetest.Open(t, fs)
-	e := storetest.Content
-	e.Provider = &records.ProviderUpdate{Addrs: []string{"/ip4/1.2.3.4/tcp/5"}}
+	e := storetest.Content.At("/ip4/1.2.3.4/tcp/5")
 	c := storetest.NewChain("pub", "prov")
 	first, hole := c.Next("a", "m"), c.Next("a", "m")
 	above := c.Next("a", "m")
 	storetest.Write(t, s, first, e, storetest.MH(1))
-	storetest.Write(t, s, above, e, storetest.MH(2)) // an older ad is still missing, so the checkpoint does not advance
-	storetest.Must(t, roles.On(s).FreezeFor(storetest.Time, ""))
+	storetest.Must(t, storetest.Record(s, hole))
+	storetest.Write(t, s, above, e, storetest.MH(2)) // an older ad is still pending, so the checkpoint does not advance
+	storetest.Must(t, s.Roles.FreezeFor(storetest.Time, ""))
 	// Everything applied before the freeze is durable when FreezeFor returns.
-	for name, s := range map[string]*state.State{"frozen": s, "after power loss": storetest.Open(t, fs.CrashClone(vfs.CrashCloneCfg{}))} {
-		p, _, err := records.On(s).Provider("prov")
-		if err != nil || !s.Frozen.Load() || p.FrozenAt != first.Ad || !p.FrozenAtTime.Equal(storetest.Time) {
-			t.Errorf("%s: frozen %v at %v %v %v, want %v", name, s.Frozen.Load(), p.FrozenAt, p.FrozenAtTime, err, first.Ad)
+	for name, s := range map[string]*open.Layers{"frozen": s, "after power loss": storetest.Open(t, fs.CrashClone(vfs.CrashCloneCfg{}))} {
+		p, _, err := records.On(s.State).Provider("prov")
+		if err != nil || !s.Frozen.Load() || p.FrozenAt != first.CID || !p.FrozenAtTime.Equal(storetest.Time) {
+			t.Errorf("%s: frozen %v at %v %v %v, want %v", name, s.Frozen.Load(), p.FrozenAt, p.FrozenAtTime, err, first.CID)
 		}
-		if d := chains.On(s).DurableProgress("pub"); d.Mark != first.AdRef || d.AppliedCount != 1 {
+		if d := s.Chains.DurableProgressSummary("pub"); d.Mark.Ad != above.CID {
 			t.Errorf("%s: durable progress %+v", name, d)
 		}
-		if len(storetest.Found(t, s, storetest.MH(2))) != 1 {
+		if len(storetest.Found(t, s.State, storetest.MH(2))) != 1 {
 			t.Errorf("%s: what was applied above the mark is missing", name)
 		}
 		// Later progress does not change FrozenAt.
-		storetest.Write(t, s, hole, records.Effect{Verdict: rows.Rejected, Reason: "test"})
-		storetest.Write(t, s, storetest.NewChain("new", "newprov").Next("a", ""), records.Effect{Verdict: rows.Applied, Provider: e.Provider})
-		if p, _, _ := records.On(s).Provider("prov"); p.FrozenAt != first.Ad {
+		_, err = s.Reader.Reject("pub", hole.CID, "test")
+		storetest.Must(t, err)
+		storetest.Write(t, s, storetest.NewChain("new", "newprov").Next("a", ""), storetest.Address.At(e.Addrs...))
+		if p, _, _ := records.On(s.State).Provider("prov"); p.FrozenAt != first.CID {
 			t.Errorf("%s: frozen at moved to %v", name, p.FrozenAt)
 		}
-		if p, _, _ := records.On(s).Provider("newprov"); p.FrozenAt != cid.Undef {
+		if p, _, _ := records.On(s.State).Provider("newprov"); p.FrozenAt != cid.Undef {
 			t.Errorf("%s: provider met after the freeze is frozen at %v", name, p.FrozenAt)
 		}
-		storetest.Must(t, roles.On(s).Unfreeze())
-		if p, _, _ := records.On(s).Provider("prov"); s.Frozen.Load() || p.FrozenAt != cid.Undef || !p.FrozenAtTime.IsZero() {
+		storetest.Must(t, s.Roles.Unfreeze())
+		if p, _, _ := records.On(s.State).Provider("prov"); s.Frozen.Load() || p.FrozenAt != cid.Undef || !p.FrozenAtTime.IsZero() {
 			t.Errorf("%s: unfrozen, but frozen at %v", name, p.FrozenAt)
 		}
 	}
@@ -143,12 +138,11 @@ func TestFreezeTwiceKeepsTheFirst(t *testing.T) {
 	c := storetest.NewChain("pub", "prov")
 	first := c.Next("a", "m")
 	e := storetest.Content
-	e.Provider = &records.ProviderUpdate{}
 	storetest.Write(t, s, first, e)
-	storetest.Must(t, roles.On(s).FreezeFor(storetest.Time, ""))
+	storetest.Must(t, s.Roles.FreezeFor(storetest.Time, ""))
 	storetest.Write(t, s, c.Next("a", ""), storetest.Removal)
-	storetest.Must(t, roles.On(s).FreezeFor(storetest.Time.Add(1), ""))
-	if p, _, _ := records.On(s).Provider("prov"); p.FrozenAt != first.Ad || !p.FrozenAtTime.Equal(storetest.Time) {
+	storetest.Must(t, s.Roles.FreezeFor(storetest.Time.Add(1), ""))
+	if p, _, _ := records.On(s.State).Provider("prov"); p.FrozenAt != first.CID || !p.FrozenAtTime.Equal(storetest.Time) {
 		t.Errorf("frozen at %v %v, want the first time's", p.FrozenAt, p.FrozenAtTime)
 	}
 }
@@ -160,7 +154,7 @@ func TestFreezeRejectsAllLaterPuts(t *testing.T) {
 	var wg sync.WaitGroup
 	frozen := make(chan struct{})
 	for i := range 4 {
-		w, err := apply.Begin(s, storetest.NewChain(peer.ID(fmt.Sprint("publisher-", i)), "prov").Next("a", "m"))
+		w, err := storetest.Begin(s, storetest.NewChain(peer.ID(fmt.Sprint("publisher-", i)), "prov").Next("a", "m"))
 		storetest.Must(t, err)
 		wg.Go(func() {
 			for n := uint64(0); ; n++ {
@@ -183,70 +177,9 @@ func TestFreezeRejectsAllLaterPuts(t *testing.T) {
 			}
 		})
 	}
-	storetest.Must(t, roles.On(s).FreezeFor(storetest.Time, ""))
+	storetest.Must(t, s.Roles.FreezeFor(storetest.Time, ""))
 	close(frozen)
 	wg.Wait()
-}
-
-// TestHeldOnlyUpdatesOnlyExistingData checks that a frozen store applies updates only to existing providers and records. An ad that
-// would create a provider, record or extended provider set is recorded as skipped.
-func TestHeldOnlyUpdatesOnlyExistingData(t *testing.T) {
-	s := storetest.Open(t, vfs.NewMem())
-	c := storetest.NewChain("pub", "prov")
-	e := storetest.Content
-	e.Provider = &records.ProviderUpdate{Addrs: []string{"/ip4/1.2.3.4/tcp/5"}}
-	storetest.Write(t, s, c.Next("a", "m1"), e, storetest.MH(1))
-	storetest.Must(t, roles.On(s).FreezeFor(storetest.Time, ""))
-	set := &rows.ExtendedSet{Providers: []rows.ExtendedProvider{{ID: "xp", Addrs: []string{"/ip4/1.2.3.4/tcp/6"}}}}
-	moved := &records.ProviderUpdate{Addrs: []string{"/ip4/9.9.9.9/tcp/9"}, Extended: set}
-	commit := func(ad records.Ad, kind records.EffectKind) rows.Verdict {
-		t.Helper()
-		w, err := apply.Begin(s, ad)
-		storetest.Must(t, err)
-		if _, err := w.Commit(records.Effect{Kind: kind, Verdict: rows.Applied, Provider: moved, HeldOnly: true}); err != nil {
-			t.Fatal(err)
-		}
-		if st, _, err := chains.On(s).AdState(ad.Ad); err != nil || st.Verdict != w.Verdict() {
-			t.Errorf("ad is %v, %v; the writer says %v", st.Verdict, err, w.Verdict())
-		}
-		return w.Verdict()
-	}
-	newcomer := func(ctx string) records.Ad {
-		ad := c.Next(ctx, "m")
-		ad.Provider = "newcomer"
-		return ad
-	}
-	for _, tc := range []struct {
-		name string
-		ad   records.Ad
-		kind records.EffectKind
-		want rows.Verdict
-	}{
-		{"metadata of another context", c.Next("b", "m"), records.EffectMetadata, rows.SkippedFrozen},
-		{"metadata of another provider", newcomer("a"), records.EffectMetadata, rows.SkippedFrozen},
-		{"addresses of another provider", newcomer(""), records.EffectNone, rows.SkippedFrozen},
-		{"removal of what is not held", newcomer("c"), records.EffectRemove, rows.Applied},
-		{"metadata of what is held", c.Next("a", "m2"), records.EffectMetadata, rows.Applied},
-		{"addresses of a provider that is held", c.Next("", ""), records.EffectNone, rows.Applied},
-	} {
-		if got := commit(tc.ad, tc.kind); got != tc.want {
-			t.Errorf("%s: %v, want %v", tc.name, got, tc.want)
-		}
-	}
-	if p, ok, err := records.On(s).Provider("newcomer"); ok || err != nil {
-		t.Errorf("a provider that was not held is there: %+v, %v", p, err)
-	}
-	p, _, err := records.On(s).Provider("prov")
-	if err != nil || p.Addrs[0] != moved.Addrs[0] || p.Extended == nil || len(p.Contextual) != 1 || string(p.Contextual[0].ContextID) != "a" {
-		t.Errorf("provider that is held: %+v, %v", p, err)
-	}
-	if got := storetest.Found(t, s, storetest.MH(1)); len(got) != 1 || got["a"] != "m2" {
-		t.Errorf("found %v, want a:m2", got)
-	}
-	if st, err := records.On(s).Stats(); err != nil || st.Records != 1 {
-		t.Errorf("stats %+v, %v; want one record", st, err)
-	}
-	storetest.Must(t, storetest.Sound(s))
 }
 
 // TestFreezeCanBeTriedAgain checks that a freeze does not take effect if it cannot be written, and succeeds after the disk recovers. The
@@ -259,26 +192,25 @@ func TestFreezeCanBeTriedAgain(t *testing.T) {
 	s := storetest.OpenWith(t, cfg)
 	c := storetest.NewChain("pub", "prov")
 	e := storetest.Content
-	e.Provider = &records.ProviderUpdate{}
 	storetest.Write(t, s, c.Next("a", "m"), e, storetest.MH(1))
 	storetest.Must(t, s.Sync())
 	broken.On()
-	if err := roles.On(s).FreezeFor(storetest.Time, "first"); err == nil || s.Frozen.Load() {
+	if err := s.Roles.FreezeFor(storetest.Time, "first"); err == nil || s.Frozen.Load() {
 		t.Fatalf("freeze on a broken disk: %v, frozen %v", err, s.Frozen.Load())
 	}
 	broken.Off()
 	<-s.Recovered()
-	if at, why := roles.On(s).FrozenSince(); s.Frozen.Load() || !at.IsZero() || why != "" {
+	if at, why := s.Roles.FrozenSince(); s.Frozen.Load() || !at.IsZero() || why != "" {
 		t.Errorf("after recovery: frozen %v since %v, %q", s.Frozen.Load(), at, why)
 	}
-	storetest.Must(t, roles.On(s).FreezeFor(storetest.Time, "second"))
-	for name, s := range map[string]*state.State{"frozen": s, "after power loss": storetest.Open(t, mem.CrashClone(vfs.CrashCloneCfg{}))} {
-		if at, why := roles.On(s).FrozenSince(); !s.Frozen.Load() || !at.Equal(storetest.Time) || why != "second" {
+	storetest.Must(t, s.Roles.FreezeFor(storetest.Time, "second"))
+	for name, s := range map[string]*open.Layers{"frozen": s, "after power loss": storetest.Open(t, mem.CrashClone(vfs.CrashCloneCfg{}))} {
+		if at, why := s.Roles.FrozenSince(); !s.Frozen.Load() || !at.Equal(storetest.Time) || why != "second" {
 			t.Errorf("%s: frozen %v since %v, %q", name, s.Frozen.Load(), at, why)
 		}
-		storetest.Must(t, integrity.Check(t.Context(), s, func(d integrity.Damage) error { t.Errorf("%s: %v", name, d); return nil }))
-		storetest.Must(t, roles.On(s).Unfreeze(), roles.On(s).FreezeFor(storetest.Time, ""))
-		if _, why := roles.On(s).FrozenSince(); why != "" {
+		storetest.Must(t, integrity.Check(t.Context(), s.State, func(d integrity.Damage) error { t.Errorf("%s: %v", name, d); return nil }))
+		storetest.Must(t, s.Roles.Unfreeze(), s.Roles.FreezeFor(storetest.Time, ""))
+		if _, why := s.Roles.FrozenSince(); why != "" {
 			t.Errorf("%s: the reason of an earlier freeze is still there: %q", name, why)
 		}
 	}
@@ -288,7 +220,6 @@ func TestFreezeCanBeTriedAgain(t *testing.T) {
 func TestFrozenAtIsPerPublisherAndProvider(t *testing.T) {
 	s := storetest.Open(t, vfs.NewMem())
 	e := storetest.Content
-	e.Provider = &records.ProviderUpdate{}
 	want := make(map[peer.ID]cid.Cid)
 	for i, providers := range [][]peer.ID{{"p1"}, {"p2", "p3"}, {"p4"}} {
 		c := storetest.NewChain(peer.ID(fmt.Sprint("publisher-", i)), "")
@@ -298,11 +229,11 @@ func TestFrozenAtIsPerPublisherAndProvider(t *testing.T) {
 			storetest.Write(t, s, ad, e, storetest.MH(1))
 		}
 		for _, p := range providers {
-			want[p] = c.Last.Ad
+			want[p] = c.Head
 		}
 	}
-	storetest.Must(t, roles.On(s).FreezeFor(storetest.Time, ""))
-	all, err := records.On(s).Providers()
+	storetest.Must(t, s.Roles.FreezeFor(storetest.Time, ""))
+	all, err := records.On(s.State).Providers()
 	if err != nil || len(all) != len(want) {
 		t.Fatalf("%d providers, %v", len(all), err)
 	}
@@ -316,27 +247,27 @@ func TestFrozenAtIsPerPublisherAndProvider(t *testing.T) {
 // TestFrozenOwnerCountsSkippedAds checks that LeftOut counts the skipped ads with content, but not removals.
 func TestFrozenOwnerCountsSkippedAds(t *testing.T) {
 	s := storetest.Open(t, vfs.NewMem())
-	storetest.Must(t, roles.On(s).Open([]peer.ID{"pub"}, storetest.Time)[0])
+	storetest.Must(t, s.Roles.Open([]peer.ID{"pub"}, storetest.Time)[0])
 	c := storetest.NewChain("pub", "prov")
 	storetest.Write(t, s, c.Next("a", "m1"), storetest.Content, storetest.MH(1))
 	check := func(when string, leftOut uint64) {
 		t.Helper()
 		storetest.Must(t, s.Sync())
-		st, ok, err := roles.On(s).RoleState("pub")
+		st, ok, err := s.Roles.RoleState("pub")
 		if err != nil || !ok || st.LeftOut != leftOut {
 			t.Errorf("%s: %d ads left out, want %d (%v, %v)", when, st.LeftOut, leftOut, ok, err)
 		}
 	}
-	storetest.Must(t, roles.On(s).FreezeFor(storetest.Time, ""))
+	storetest.Must(t, s.Roles.FreezeFor(storetest.Time, ""))
 	check("frozen", 0)
 	storetest.Write(t, s, c.Next("a", ""), storetest.Removal)
 	check("after a removal", 0)
 	newer := c.Next("b", "m2")
-	storetest.Write(t, s, newer, storetest.Skipped)
+	storetest.Must(t, storetest.Record(s, newer))
 	check("after new content", 1)
-	if st, _, _ := roles.On(s).RoleState("pub"); st.Passed.Ad != newer.Ad || st.Passed.Height != 3 {
-		t.Errorf("passed %+v, want the newest ad at height 3", st.Passed)
+	if st, _, _ := s.Roles.RoleState("pub"); st.Height != 1 || st.Ahead != 2 {
+		t.Errorf("got %+v, want the height of the freeze, and two ads beyond it", st)
 	}
-	storetest.Must(t, roles.On(s).Unfreeze())
+	storetest.Must(t, s.Roles.Unfreeze())
 	check("unfrozen", 0)
 }

@@ -2,11 +2,9 @@ package roles
 
 import (
 	"bytes"
-	"fmt"
 
 	"github.com/signpost-index/signpost/store/internal/engine"
 	"github.com/signpost-index/signpost/store/internal/rows"
-	"github.com/signpost-index/signpost/store/internal/state"
 )
 
 // Policy returns the policy that SetPolicy last stored, or nil if there is none.
@@ -21,9 +19,4 @@ func (c *Store) Policy() (policy []byte, err error) {
 
 // SetPolicy stores the caller's policy, which specifies the publishers that may publish for each provider. The policy
 // must be JSON of at most MaxPolicyBytes. It is durable when SetPolicy returns nil.
-func (c *Store) SetPolicy(policy []byte) error {
-	if rows.CheckPolicy(policy) != nil {
-		return fmt.Errorf("policy of %d bytes: %w", len(policy), rows.ErrInvalid)
-	}
-	return c.s.ChangeNow("set policy", func(t *state.Tx) error { return t.Set([]byte(rows.KeyPolicy), policy) })
-}
+func (c *Store) SetPolicy(policy []byte) error { return c.s.SetPolicy(policy) }

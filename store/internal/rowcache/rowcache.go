@@ -161,14 +161,6 @@ func (b *Batch) Get(key []byte) ([]byte, io.Closer, error) {
 	return value, closer, err
 }
 
-// NoteMissing tells the cache that a row does not exist. The caller must have verified this with a range scan.
-func (b *Batch) NoteMissing(key []byte) {
-	if isCached(key) {
-		b.CatchUp()
-		b.cache.put(key, nil, false)
-	}
-}
-
 type noClose struct{}
 
 func (noClose) Close() error { return nil }

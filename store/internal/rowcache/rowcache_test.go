@@ -68,9 +68,6 @@ func TestReadsMatchPebble(t *testing.T) {
 					if found != exists || !bytes.Equal(got, want) {
 						t.Fatalf("row %q: got %x, %v; want %x, %v", key, got, found, want, exists)
 					}
-					if !exists {
-						b.NoteMissing(key)
-					}
 				}
 			}
 			if rng.IntN(10) == 0 {

@@ -1,34 +1,33 @@
 package rows
 
 import (
-	"math"
+	"bytes"
 	"strings"
 	"time"
 	"unicode/utf8"
 
 	"github.com/ipfs/go-cid"
-
-	"github.com/signpost-index/signpost/store/internal/exchange"
+	"github.com/multiformats/go-multihash"
 )
 
-// Verdict is the outcome of an advertisement.
+// Verdict is the outcome of an advertisement, as the APIs and the metrics know it. The ledgers of formats 8 to 10 store these values.
 type Verdict uint8
 
 const (
 	// Pending means that a chain walk has found the ad, and it is waiting to be applied.
-	Pending = Verdict(exchange.OutcomePending)
+	Pending Verdict = iota + 1
 	// Applied means that the ad's effect is in the store.
-	Applied = Verdict(exchange.OutcomeApplied)
+	Applied
 	// Superseded means that the ad was skipped because a newer ad removes its context.
-	Superseded = Verdict(exchange.OutcomeSuperseded)
+	Superseded
 	// Rejected means that the ad is permanently unusable. The reason is stored.
-	Rejected = Verdict(exchange.OutcomeRejected)
+	Rejected
 	// SkippedFrozen means that the ad was processed while the store did not accept content. Its multihashes
 	// were not stored. If its record already existed, the metadata was updated.
-	SkippedFrozen = Verdict(exchange.OutcomeSkippedFrozen)
+	SkippedFrozen
 	// MarkedDone means that this store has not applied the ad, but no longer waits for it, because the checkpoint was set to this ad or
 	// to a newer one.
-	MarkedDone = Verdict(exchange.OutcomeMarkedDone)
+	MarkedDone
 )
 
 var verdictNames = [...]string{"unknown", "pending", "applied", "superseded", "rejected", "skipped-frozen", "marked-done"}
@@ -41,37 +40,8 @@ func (v Verdict) String() string {
 	return verdictNames[v]
 }
 
-// Ledger is a ledger entry, which records the outcome of one ad. Entries are kept forever, so the encoding is
-// compact: the publisher is stored as a peer number, and the time in milliseconds.
-type Ledger struct {
-	Publisher uint32
-	Pos       Position
-	Verdict   Verdict
-	Time      time.Time
-	Reason    string
-}
-
-// Outcome returns the outcome that the entry records.
-func (w Ledger) Outcome() exchange.Outcome { return exchange.OutcomeOf(w.Verdict, w.Reason) }
-
-// ledgerEpoch is 2025-01-01 in Unix milliseconds. Ledger times are encoded relative to it.
+// ledgerEpoch is 2025-01-01 in Unix milliseconds. Some times are encoded relative to it.
 const ledgerEpoch = 1_735_689_600_000
-
-func (w *Ledger) fields(c *codec) {
-	c.number(&w.Publisher)
-	c.pos(&w.Pos)
-	c.byte((*byte)(&w.Verdict))
-	c.require(w.Verdict > 0 && int(w.Verdict) < len(verdictNames))
-	ms := w.Time.UnixMilli() - ledgerEpoch
-	c.varint(&ms)
-	if !c.reading {
-		c.b = append(c.b, w.Reason...)
-		return
-	}
-	w.Time = time.UnixMilli(ledgerEpoch + ms)
-	c.require(len(c.b) <= MaxReasonBytes)
-	w.Reason = string(c.consume(len(c.b)))
-}
 
 // Trouble is the retry state of an ad or a chain walk, and is stored in the row of that ad or walk. The zero
 // value means that nothing has failed.
@@ -120,59 +90,14 @@ func CutReason(s string) string {
 	return s[:n]
 }
 
-// Scan is an unfinished walk along a publisher's chain. A walk starts at the head and reads backward until it reaches an ad that the store
-// knows. Scan.Next is the ad at which the walk resumes, and Scan.Pos is the position of that ad.
-//
-//	✓ ─ ✓ ─ ✓ ─ ? ─ ? ─ ? ─ · ─ · ─ · ─ ·        ✓ processed   ? not read yet   · read, and recorded as pending
-//	        ▲           ▲ ◄─── walk ─── ▲
-//	    checkpoint  Scan.Next          head
-type Scan struct {
-	Next cid.Cid
-	Pos  Position // stored in the row's key
-	// Depth is the number of ads that the walk may still visit, or 0 for no limit. Ads beyond the limit are treated as processed.
-	Depth   int
-	Trouble Trouble
-}
-
-// fields encodes or decodes a Scan. Depth is usually 0, and is then not stored. The row therefore has two layouts, and a decoder
-// recognizes the second by its leading undefined CID:
-//
-//	Depth == 0   Next, Trouble
-//	Depth > 0    undefined CID, Depth, Next, Trouble
-func (w *Scan) fields(c *codec) {
-	depth := uint64(w.Depth)
-	if depth > 0 {
-		c.cid(&cid.Cid{})
-	} else {
-		c.cid(&w.Next)
-	}
-	if depth > 0 || !w.Next.Defined() {
-		c.uvarint(&depth)
-		c.require(0 < depth && depth <= math.MaxInt64)
-		c.cid(&w.Next)
-		w.Depth = int(depth)
-	}
-	c.require(w.Next.Defined())
-	w.Trouble.fields(c)
-}
-
-// MaxCursorBytes is the maximum length of Cursor.Cursor.
+// MaxCursorBytes is the maximum length of the resume point of an upload or an import.
 const MaxCursorBytes = 512
 
-// Cursor records how many entries of an uncommitted ad have been stored, so that ingestion of the ad can resume after them.
-type Cursor struct {
-	Ad     cid.Cid
-	ID     uint64 // record ID of the generation that received the postings
-	First  Position
-	Puts   uint64
-	Cursor []byte // opaque data supplied by the caller
-}
+// ImportedReason is the reason in the outcome of an advertisement that storetheindex had applied before an import.
+const ImportedReason = "imported from storetheindex"
 
-func (w *Cursor) fields(c *codec) {
-	c.cid(&w.Ad)
-	c.uvarint(&w.ID)
-	c.require(w.Ad.Defined() && w.ID != 0)
-	c.pos(&w.First)
-	c.uvarint(&w.Puts)
-	c.bytes(&w.Cursor, MaxCursorBytes)
+// IsPlaceholder reports whether a checkpoint is a placeholder instead of a real advertisement. Formats 8 to 10 had placeholders for content
+// whose position in its chain was unknown, and a converted log keeps such a checkpoint until its chain is read. No publisher serves one.
+func IsPlaceholder(mark cid.Cid) bool {
+	return mark.Defined() && mark.Prefix().MhType == multihash.IDENTITY && bytes.Contains(mark.Hash(), []byte("unknown position "))
 }

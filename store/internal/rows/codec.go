@@ -173,8 +173,7 @@ func nanos(t time.Time) int64 {
 	return t.UnixNano()
 }
 
-// pos encodes or decodes a position. Multiples of 2^32 have a short encoding because they are common: each chain walk gives the head a
-// position 2^32 above all others.
+// pos encodes or decodes a position. Multiples of 2^32 have a short encoding because they were common in formats 8 to 10.
 func (c *codec) pos(v *Position) {
 	const low = 1<<32 - 1
 	u := uint64(*v)<<1 | 1
@@ -210,6 +209,15 @@ func text[T ~string](c *codec, v *T, limit int) {
 	n := c.length(len(*v), limit)
 	if c.reading {
 		*v = T(c.consume(n))
+	} else {
+		c.b = append(c.b, *v...)
+	}
+}
+
+// rest encodes or decodes the remainder of a row, which has no length.
+func (c *codec) rest(v *string) {
+	if c.reading {
+		*v = string(c.consume(len(c.b)))
 	} else {
 		c.b = append(c.b, *v...)
 	}

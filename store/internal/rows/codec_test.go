@@ -29,13 +29,14 @@ func kind[T any, P interface {
 func recodeRecord(b []byte) ([]byte, error) { w, err := DecodeRecord(77, b); return Encode(&w), err }
 
 var rowKinds = []rowKind{
-	kind[PendingAd]("ref"), kind[Progress]("progress"), kind[PendingAd]("waiting"), kind[Progress]("again"), kind[Scan]("scan"),
-	kind[Scan]("deep scan"), kind[Revisit]("revisit"), kind[Announced]("announced"), kind[Publisher]("publisher"), kind[Ledger]("ledger"),
+	kind[ListedAd]("ref"), kind[Progress]("progress"), kind[ListedAd]("waiting"), kind[Progress]("again"),
+	kind[Requests]("revisit"), kind[Announced]("announced"), kind[Publisher]("publisher"), kind[Ledger]("ledger"),
 	{"record", recodeRecord}, {"removed record", recodeRecord}, {"small record", recodeRecord}, kind[Generation]("generation"),
 	{"forward", func(b []byte) ([]byte, error) { id, err := DecodeForward(b); return EncodeForward(id), err }},
 	kind[Cursor]("cursor"), kind[Number]("number"), kind[Extended]("extended"), kind[Provider]("provider"), kind[Assignment]("assignment"),
 	kind[Totals]("totals"), kind[PublisherState]("state"), kind[Registered]("registered"), kind[Why]("why"), kind[Latch]("latch"),
-	kind[Progress]("height"), kind[Publisher]("frozen publisher"), kind[Runs]("places"), kind[Revisit]("own request"), kind[Revisit]("request to follow"),
+	kind[Progress]("height"), kind[Publisher]("frozen publisher"), kind[Runs]("places"),
+	kind[Requests]("own request"), kind[Requests]("request to follow"),
 }
 
 // cidOf returns the n-th CID of a deterministic sequence.
@@ -51,13 +52,11 @@ func sampleRows() [][]byte {
 	reg := Register{Publisher: "pub", Pos: 7, SeenList: SeenList{{"pub", 7, 3}, {"other", 1 << 40, 0}}}
 	number := Number(70000)
 	return [][]byte{
-		Encode(&PendingAd{AdRef: AdRef{Ad: cidOf(1), Prev: cidOf(2)}}),
+		Encode(&ListedAd{AdRef: AdRef{Ad: cidOf(1), Prev: cidOf(2)}}),
 		Encode(&Progress{Mark: AdRef{Ad: cidOf(9), Prev: cidOf(8), Pos: 9}, MarkTime: at, Above: 1, Pending: 300}),
-		Encode(&PendingAd{AdRef: AdRef{Ad: cidOf(1), Prev: cidOf(2)}, Trouble: trouble}),
+		Encode(&ListedAd{AdRef: AdRef{Ad: cidOf(1), Prev: cidOf(2)}, Trouble: trouble}),
 		Encode(&Progress{Mark: AdRef{Ad: cidOf(9), Prev: cidOf(8), Pos: 9}, MarkTime: at, Above: 1, Again: 300, Scans: 2}),
-		Encode(&Scan{Next: cidOf(1), Trouble: trouble}),
-		Encode(&Scan{Next: cidOf(1), Depth: 300, Trouble: trouble}),
-		Encode(&Revisit{All: true, Depth: 300, Ads: []cid.Cid{cidOf(1), cidOf(2)}, Number: 70000}),
+		Encode(&Requests{All: true, depth: 300, Ads: []cid.Cid{cidOf(1), cidOf(2)}, number: 70000}),
 		Encode(&Announced{Head: cidOf(1), Time: at, Addrs: []string{"/a", "/b"}}),
 		Encode(&Publisher{Addrs: []string{"/a", ""}, LastError: "e", LastErrorTime: at}),
 		Encode(&Ledger{Publisher: 3, Pos: 5 << 32, Verdict: Rejected, Reason: "why", Time: at}),
@@ -72,7 +71,7 @@ func sampleRows() [][]byte {
 		Encode(&number),
 		Encode(&Extended{Register: reg, Set: ExtendedSet{Override: true, Providers: []ExtendedProvider{{ID: "x", Addrs: []string{"/dns/x"}, Metadata: []byte("x")}, {ID: "y"}}}}),
 		Encode(&Provider{Last: reg, LastAd: cidOf(4), LastAdTime: at, AddrsFrom: reg, Addrs: []string{"/b"}}),
-		Encode(&Assignment{Continued: "frozen", Time: at, Role: RoleHolder, Tail: 9, Stop: Stand{cidOf(3), 1 << 32, 7}, Above: []cid.Cid{cidOf(4)}, Ranges: []Range{{To: cidOf(5)}, {From: cidOf(5), To: cidOf(3)}}}),
+		Encode(&Assignment{Continued: "frozen", Time: at, Role: RoleHolder, Stop: Stand{cidOf(3), 1 << 32, 7}}),
 		Encode(&Totals{1, 2, 3, 4}),
 		Encode(&PublisherState{Phase: PhaseRemoved, Contact: at, Tried: at, Silent: time.Hour, PollInterval: -1, PollRetry: time.Minute,
 			Removed: at, Removals: 300, Addrs: []string{"/a"}, LastAd: cidOf(6)}),
@@ -81,10 +80,10 @@ func sampleRows() [][]byte {
 		Encode(&Latch{at}),
 		Encode(&Progress{Mark: AdRef{Ad: cidOf(9), Prev: cidOf(8), Pos: 9}, MarkTime: at, Above: 1, Height: 300, Multihashes: 1 << 40, Epoch: 1 << 33}),
 		Encode(&Publisher{Addrs: []string{"/a"}, Frozen: Stand{cidOf(3), 7 << 32, 300}}),
-		Encode(&Runs{{Pos: 5, lastPos: 7}, {Pos: 1 << 32, step: 1 << 32, lastPos: 3 << 32, Place: Place{ChainID{1}, 300}},
-			{Pos: 4<<32 - 1, Place: Place{ChainID{2}, 1}}}),
-		Encode(&Revisit{Skipped: true, Floor: Stand{cidOf(1), 1 << 32, 7}, Fill: true, Top: AdRef{Ad: cidOf(9), Pos: 9}, Walked: true, Number: 3}),
-		Encode(&Revisit{Follow: true, Since: AdRef{Ad: cidOf(9), Pos: 9}, Until: AdRef{Ad: cidOf(5), Pos: 5}, Number: 4}),
+		Encode(&Runs{{Pos: 5, Last: 7}, {Pos: 1 << 32, Step: 1 << 32, Last: 3 << 32, Height: 300, chain: "0123456789abcdef"}}),
+		Encode(&Requests{Skipped: true, Floor: Stand{cidOf(1), 1 << 32, 7}, Fill: true,
+			Top: AdRef{Ad: cidOf(9), Pos: 9}, walked: true, number: 3}),
+		Encode(&Requests{Follow: true, Since: AdRef{Ad: cidOf(9), Pos: 9}, Until: AdRef{Ad: cidOf(5), Pos: 5}, number: 4}),
 	}
 }
 
@@ -92,12 +91,10 @@ func TestRowsRoundTrip(t *testing.T) {
 	// The map bare holds the encoded length of each kind of row without its optional trailing fields.
 	at := time.Unix(1_700_000_000, 123)
 	bare := map[string]int{
-		"waiting": len(Encode(&PendingAd{AdRef: AdRef{Ad: cidOf(1), Prev: cidOf(2)}})),
-		"scan":    len(Encode(&Scan{Next: cidOf(1)})),
+		"waiting": len(Encode(&ListedAd{AdRef: AdRef{Ad: cidOf(1), Prev: cidOf(2)}})),
 		"again":   len(Encode(&Progress{Mark: AdRef{Ad: cidOf(9), Prev: cidOf(8), Pos: 9}, MarkTime: at, Above: 1})),
 	}
 	bare["height"] = bare["again"]
-	bare["deep scan"] = len(Encode(&Scan{Next: cidOf(1), Depth: 300}))
 	for i, row := range sampleRows() {
 		kind := rowKinds[i]
 		again, err := kind.recode(row)
@@ -115,7 +112,8 @@ func TestRowsRoundTrip(t *testing.T) {
 				t.Errorf("%s: %d of %d bytes were accepted", kind.name, n, len(row))
 			}
 		}
-		if _, err := kind.recode(append(row[:len(row):len(row)], 0)); err == nil && kind.name != "ledger" {
+		// An assignment ends with its old ranges, which only OldRanges.Summary decodes.
+		if _, err := kind.recode(append(row[:len(row):len(row)], 0)); err == nil && kind.name != "ledger" && kind.name != "assignment" {
 			t.Errorf("%s: a trailing byte was accepted", kind.name)
 		}
 	}
@@ -188,11 +186,8 @@ func FuzzKeys(f *testing.F) {
 		}
 		var c []byte
 		var err error
-		k := PeerPosKey(PrefixAbove, want.Pub, want.Pos)
-		if got.Pub, got.Pos, err = ParsePeerPosKey(PrefixAbove, k); err != nil {
-			t.Error(err)
-		}
-		k = ContextKey(PrefixExtended, want.Prov, ctx)
+		got.Pub, got.Pos = want.Pub, want.Pos
+		k := ContextKey(PrefixExtended, want.Prov, ctx)
 		got.Prov, c, err = ParseContextKey(PrefixExtended, k)
 		check(k, c, err)
 		k = GenerationKey(uint64(pos), uint32(pos), want.Pos)
@@ -210,7 +205,7 @@ func FuzzParseKeys(f *testing.F) {
 	f.Add(GenerationKey(300, 2, 7))
 	f.Add(IDKey(PrefixDead, 9))
 	f.Add(NumberKey(PrefixPeer, 9))
-	f.Add(PeerPosKey(PrefixAbove, "pub", 7))
+	f.Add(PeerKey(PrefixProvider, "pub"))
 	f.Add(ContextKey(PrefixExtended, "prov", nil))
 	f.Fuzz(func(t *testing.T, k []byte) {
 		check := func(again []byte, err error) {
@@ -227,9 +222,7 @@ func FuzzParseKeys(f *testing.F) {
 		check(NumberKey(PrefixPeer, n), err)
 		prov, ctx, err := ParseContextKey(PrefixExtended, k)
 		check(ContextKey(PrefixExtended, prov, ctx), err)
-		pub, pos, err := ParsePeerPosKey(PrefixAbove, k)
-		check(PeerPosKey(PrefixAbove, pub, pos), err)
-		pub, err = ParsePeerKey(PrefixProvider, k)
+		pub, err := ParsePeerKey(PrefixProvider, k)
 		check(PeerKey(PrefixProvider, pub), err)
 	})
 }

@@ -8,7 +8,7 @@ import (
 	"github.com/ipfs/go-cid"
 )
 
-// The keys of the conversion to the format with segments; see package convert. Only KeyConversion outlasts it, and the naming
+// The keys of the conversion from formats 8 to 10; see package convert. Only KeyConversion outlasts it, and the naming
 // of the items that follows it in a pool.
 const (
 	PrefixConversion = 'V'
@@ -31,7 +31,6 @@ const (
 	ConvertProviders
 	ConvertExtensions
 	ConvertLedger
-	DeleteCursors
 	ConvertChains
 	ResumeRequests
 	Converted

@@ -1,13 +1,12 @@
 // Package rows defines the schema of the store's row database. It has one type for each kind of row, with its
-// encoding and the rules that depend only on the row, such as which advertisement (ad) may overwrite a value.
-// The package performs no I/O. doc/engineers/positions.md explains the numbers that order the ads.
+// encoding and the rules that depend only on the row. The package performs no I/O.
 //
 // Decoding accepts only what the encoder can produce. Any other input causes ErrCorrupt, never a panic. The
 // encoding is part of the store's on-disk format, so changing it requires a new format number.
 //
 // # Keys
 //
-// A key is a prefix byte followed by components; keys.go lists all keys. The components are:
+// A key is a prefix byte followed by components; keys.go lists the keys. The components are:
 //
 //	peer, ctx  a length byte, followed by the peer ID or context ID
 //	id8        a record ID, 8 bytes, big-endian
@@ -15,9 +14,7 @@
 //	pos8       a position, 8 bytes, big-endian
 //	hash12     the first 12 bytes of a SHA-256 hash keyed with the index secret
 //
-// A publisher's keys therefore sort by position, and advancing its checkpoint needs only a short scan from the previous checkpoint.
-//
-// Relayed records, which no ad created, are stored under a pseudo peer ID: the bytes 80 00 followed by the
+// Relayed records, which no advertisement (ad) created, are stored under a pseudo peer ID: the bytes 80 00 followed by the
 // provider's ID.
 //
 // # Values
@@ -32,6 +29,5 @@
 //	list      a uvarint count, then the items
 //
 // Record rows use flags to omit redundant fields (see record.go). A record with one publisher and one ad needs
-// 12 bytes in addition to its context ID and metadata, plus 18 bytes for its context row. A ledger entry needs
-// about 11 bytes in addition to its key.
+// 12 bytes in addition to its context ID and metadata, plus 18 bytes for its context row.
 package rows

@@ -1,49 +1,33 @@
 package rows
 
 import (
-	"bytes"
 	"crypto/sha256"
 	"encoding/binary"
 	"fmt"
 
 	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
-
-	"github.com/signpost-index/signpost/store/internal/exchange"
 )
 
-// The complete key schema. Each comment shows the key's prefix and components, followed by the content of the
-// row. The package comment defines the components.
+// The key schema, which continues in logkeys.go, conversion.go and unconverted.go. Each comment shows the key's prefix and components,
+// followed by the content of the row. The package comment defines the components.
 const (
-	PrefixAbove      = 'a' // a peer pos8           processed ad beyond the publisher's checkpoint
-	PrefixAssignment = 'c' // c peer                the store's role and ranges for a publisher
+	PrefixAssignment = 'c' // c peer                the store's role for a publisher
 	PrefixGeneration = 'd' // d id8 num4 pos8       additional Generation, keyed by record, publisher, first position
 	PrefixPublisher  = 'e' // e peer                publisher's addresses, last error, and progress at the freeze
 	PrefixProvider   = 'g' // g peer                provider's registry entry
-	PrefixCursor     = 'h' // h peer pos8           resume point within a publisher's uncommitted ad
 	PrefixRecord     = 'i' // i id8                 record, or pointer from a posting's ID to its record
 	PrefixAnnounced  = 'j' // j peer                publisher's latest unprocessed announce
 	PrefixContext    = 'k' // k num4 hash12         record ID of (provider, context ID)
-	PrefixLedger     = 'l' // l hash12              outcome of an ad, by CID
 	PrefixProgress   = 'm' // m peer                publisher's checkpoint and counters
-	PrefixAgain      = 'o' // o peer pos8           publisher's ad that is queued for reprocessing
 	PrefixNumber     = 'p' // p peer                peer ID to peer number
 	PrefixPeer       = 'q' // q num4                peer number to peer ID
-	PrefixRevisit    = 'r' // r peer                request to reprocess a publisher's ads
-	PrefixScan       = 's' // s peer pos8           resume point of a walk along a publisher's chain
-	PrefixTombstone  = 't' // t peer pos8 peer ctx  obsolete: removal that awaits cleanup
 	PrefixRenumbered = 'v' // v peer                new peer number that a provider got when it was removed
-	PrefixPending    = 'w' // w peer pos8           publisher's ad that is waiting to be applied
 	PrefixExtended   = 'x' // x peer ctx            extended providers of a context; chain-level if ctx is empty
-	PrefixDead       = 'y' // y id8                 removed record ID whose postings or tombstone await cleanup
+	PrefixDead       = 'y' // y id8                 removed record ID whose postings await cleanup
 	PrefixRemoved    = 'z' // z num4                marks a removed provider whose records await deletion
-	PrefixLeans      = 'L' // L peer peer           the second publisher relies on content stored for the first
 	PrefixState      = 'S' // S peer                publisher's liveness and polling state
-	PrefixPlaces     = 'H' // H peer                mapping from a publisher's positions to chain heights
 	PrefixRegistered = 'R' // R peer                sequence number of a provider's last register request
-
-	// These rows are temporary, and are deleted when the store opens. Earlier releases ignore them.
-	PrefixPassedRemoval = 'E' // E peer hash16      context whose removal the publisher's reprocessing walk has passed
 
 	KeyFrozen = "f" // present while the store is frozen
 	KeyWhy    = "W" // reason for the freeze, if one was given
@@ -52,9 +36,8 @@ const (
 	KeyTotals = "u" // totals reported by Stats
 	KeyPolicy = "P" // the caller's policy: the publishers that may publish for each provider
 
-	// KeyUncompacted is present while a reclaim pass has deleted rows, but has not yet freed their space. The key is chosen so that older
-	// releases tolerate it: it is the PrefixDead key of record ID 0, which is never allocated. A release that does not know the key treats
-	// it as a removed record ID, and deletes it in its next reclaim pass.
+	// KeyUncompacted is present while a reclaim pass has deleted rows, but has not yet freed their space. It is the PrefixDead key of
+	// record ID 0, which is never allocated.
 	KeyUncompacted = "y\x00\x00\x00\x00\x00\x00\x00\x00"
 )
 
@@ -77,10 +60,6 @@ func AppendPart[T peer.ID | []byte](k []byte, part T) []byte {
 
 func PeerKey(prefix byte, p peer.ID) []byte {
 	return AppendPart(append(make([]byte, 0, 2+len(p)+8), prefix), p)
-}
-
-func PeerPosKey(prefix byte, p peer.ID, pos Position) []byte {
-	return binary.BigEndian.AppendUint64(PeerKey(prefix, p), uint64(pos))
 }
 
 func ContextKey(prefix byte, provider peer.ID, ctx []byte) []byte {
@@ -122,24 +101,6 @@ func (s *KeySecret) RecordIDKey(provider uint32, ctx []byte) []byte {
 	return append(NumberKey(PrefixContext, provider), h[:]...)
 }
 
-func (s *KeySecret) LedgerKey(ad cid.Cid) []byte {
-	if key, ok := exchange.KeyOfAd(ad); ok {
-		return append([]byte{PrefixLedger}, key...)
-	}
-	h := s.hash(ad.Bytes())
-	return append([]byte{PrefixLedger}, h[:]...)
-}
-
-// SameAd reports whether two CIDs are defined and have the same ledger entry; see exchange.AdOfKey.
-func (s *KeySecret) SameAd(a, b cid.Cid) bool {
-	_, keyedA := exchange.KeyOfAd(a)
-	_, keyedB := exchange.KeyOfAd(b)
-	if keyedA == keyedB {
-		return a == b && a.Defined()
-	}
-	return bytes.Equal(s.LedgerKey(a), s.LedgerKey(b))
-}
-
 func GenerationPrefix(record uint64, publisher uint32) []byte {
 	return binary.BigEndian.AppendUint32(IDKey(PrefixGeneration, record), publisher)
 }
@@ -178,12 +139,6 @@ func KeyHasPeer(k []byte, p peer.ID) bool {
 	return len(k) >= 2+len(p) && int(k[1]) == len(p) && string(k[2:2+len(p)]) == string(p)
 }
 
-func ParsePeerPosKey(prefix byte, k []byte) (peer.ID, Position, error) {
-	c := keyReader(prefix, k)
-	p, pos := c.peerPart(), Position(c.uintPart(8))
-	return p, pos, c.keyEnd()
-}
-
 func ParseContextKey(prefix byte, k []byte) (provider peer.ID, ctx []byte, err error) {
 	c := keyReader(prefix, k)
 	provider, ctx = c.peerPart(), c.contextPart()
@@ -216,19 +171,6 @@ func ParseHashKey(prefix byte, k []byte) (n uint32, err error) {
 	}
 	c.consume(KeyHashBytes)
 	return n, c.keyEnd()
-}
-
-func ParseTombstoneKey(k []byte) (provider peer.ID, ctx []byte, err error) {
-	c := keyReader(PrefixTombstone, k)
-	_, _ = c.peerPart(), c.uintPart(8)
-	provider, ctx = c.peerPart(), c.contextPart()
-	return provider, ctx, c.keyEnd()
-}
-
-func ParseLeansKey(k []byte) (other, publisher peer.ID, err error) {
-	c := keyReader(PrefixLeans, k)
-	other, publisher = c.peerPart(), c.peerPart()
-	return other, publisher, c.keyEnd()
 }
 
 func keyReader(prefix byte, k []byte) *codec {

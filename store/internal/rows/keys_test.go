@@ -12,23 +12,27 @@ import (
 // TestKeyPrefixesAreUnique checks that the key prefixes are unique, and that their comments describe the key layout.
 func TestKeyPrefixesAreUnique(t *testing.T) {
 	if declared := declaredKeys(t); len(declared) < 30 {
-		t.Fatalf("found %d keys in keys.go only: %v", len(declared), declared)
+		t.Fatalf("found %d keys only: %v", len(declared), declared)
 	}
 }
 
-// declaredKeys returns the Prefix… and Key… constants of keys.go, indexed by value. The line comment of a prefix must give the key
+// declaredKeys returns the Prefix… and Key… constants of keys.go and unconverted.go, indexed by value. The line comment of a prefix must give the key
 // layout, then two spaces, then the meaning:
 //
 //	PrefixAbove = 'a' // a peer pos8  ad above the mark
 //	KeyFrozen   = "f" // the frozen latch
 func declaredKeys(t *testing.T) map[string]string {
 	t.Helper()
-	f, err := parser.ParseFile(token.NewFileSet(), "keys.go", nil, parser.ParseComments)
-	if err != nil {
-		t.Fatal(err)
+	var decls []ast.Decl
+	for _, name := range []string{"keys.go", "unconverted.go"} {
+		f, err := parser.ParseFile(token.NewFileSet(), name, nil, parser.ParseComments)
+		if err != nil {
+			t.Fatal(err)
+		}
+		decls = append(decls, f.Decls...)
 	}
 	keys := make(map[string]string)
-	for _, decl := range f.Decls {
+	for _, decl := range decls {
 		group, ok := decl.(*ast.GenDecl)
 		if !ok || group.Tok != token.CONST {
 			continue

@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"iter"
 	"maps"
+	"math/rand/v2"
 	"slices"
 
 	"github.com/signpost-index/signpost/internal/content/facts"
@@ -11,21 +12,19 @@ import (
 )
 
 // LedgerID identifies the old store from which an Inherited entry or a migrated item comes. It is random in a pool, and 0 for a single
-// machine. Each old store had positions of its own, so the ID is stored in the upper bits of an inherited position.
-type LedgerID uint32
+// machine. Each old store had positions of its own, so an inherited position has the ID in the place of the time of a walk.
+type LedgerID uint64
 
-const (
-	// ledgerShift leaves room for the results of facts.InheritedPosition.
-	ledgerShift = 32
-	// MaxLedgerID keeps all inherited positions before the year 2006, and so below all walks.
-	MaxLedgerID LedgerID = 1<<18 - 1
-)
+// MaxLedgerID keeps all inherited positions before the year 2006, and so below all walks.
+const MaxLedgerID LedgerID = 1<<50 - 1
 
-// Position converts a position of the old store, like facts.InheritedPosition.
+// NewLedgerID returns a random ID for a member of a pool. If two stores had the same, a removal of one could kill newer content of the
+// other. The probability of that is 1e-15 for each pair of stores, far below that of a collision among the hashes in one large log.
+func NewLedgerID() LedgerID { return 1 + rand.N(MaxLedgerID) }
+
+// Position converts a position of the old store. It preserves their order, and its result is below the position of any walk.
 func (id LedgerID) Position(old Position) facts.Position {
-	p := facts.InheritedPosition(uint64(old))
-	p.Seen += segment.Time(id) << ledgerShift
-	return p
+	return facts.Position{Seen: segment.Time(id) + 1, Below: uint64(MaxPosition - min(old, MaxPosition))}
 }
 
 // Contains reports whether p is a result of id.Position.
@@ -36,14 +35,14 @@ func (id LedgerID) Contains(p facts.Position) bool {
 
 // LedgerOf returns the ledger of an inherited position. It returns 0 and false for any other position.
 func LedgerOf(p facts.Position) (id LedgerID, isInherited bool) {
-	if p.Seen <= 0 || (p.Seen-1)>>ledgerShift > segment.Time(MaxLedgerID) {
+	if p.Seen <= 0 || p.Seen-1 > segment.Time(MaxLedgerID) {
 		return 0, false
 	}
-	return LedgerID((p.Seen - 1) >> ledgerShift), true
+	return LedgerID(p.Seen - 1), true
 }
 
 func (id *LedgerID) fields(c *codec) {
-	c.uint32((*uint32)(id))
+	c.uvarint((*uint64)(id))
 	c.require(*id <= MaxLedgerID)
 }
 
@@ -53,7 +52,7 @@ type Ledgers struct {
 	encoded string
 }
 
-const ledgerBytes = 4 + facts.HashBytes
+const ledgerBytes = 8 + facts.HashBytes
 
 // Len returns the number of ledgers.
 func (l Ledgers) Len() int { return len(l.encoded) / ledgerBytes }
@@ -63,7 +62,7 @@ func (l Ledgers) All() iter.Seq2[LedgerID, facts.AdID] {
 	return func(yield func(LedgerID, facts.AdID) bool) {
 		for i := range l.Len() {
 			b := []byte(l.encoded[i*ledgerBytes:][:ledgerBytes])
-			if !yield(LedgerID(binary.BigEndian.Uint32(b)), facts.AdID(b[4:])) {
+			if !yield(LedgerID(binary.BigEndian.Uint64(b)), facts.AdID(b[8:])) {
 				return
 			}
 		}
@@ -96,12 +95,12 @@ func ledgersOf(checkpoints map[LedgerID]facts.AdID) Ledgers {
 	var b []byte
 	for _, id := range slices.Sorted(maps.Keys(checkpoints)) {
 		checkpoint := checkpoints[id]
-		b = append(binary.BigEndian.AppendUint32(b, uint32(id)), checkpoint[:]...)
+		b = append(binary.BigEndian.AppendUint64(b, uint64(id)), checkpoint[:]...)
 	}
 	return Ledgers{string(b)}
 }
 
 func (l *Ledgers) fields(c *codec) {
-	text(c, &l.encoded, (int(MaxLedgerID)+1)*ledgerBytes)
+	text(c, &l.encoded, MaxRowItems*ledgerBytes)
 	c.require(len(l.encoded)%ledgerBytes == 0)
 }

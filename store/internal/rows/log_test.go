@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"reflect"
+	"slices"
 	"testing"
 	"time"
 
@@ -30,7 +31,7 @@ func sampleLogRows() []Row {
 	}
 	one := func(m Member) Members { return Members{Count: 1, First: m, Last: m} }
 	read, item := Member{at, LogName{2, 300}}, Member{at, LogName{1, 1 << 31}}
-	several := Members{Count: 300, First: Member{facts.InheritedPosition(5 << 32), LogName{9, 1}}, Last: read}
+	several := Members{Count: 300, First: Member{LedgerID(7).Position(5 << 32), LogName{9, 1}}, Last: read}
 	return []Row{
 		entry(LogEntry{}, facts.Entry{
 			Op: facts.Read, Ad: ad, Previous: other, Kind: facts.Addition, Context: context, Position: at,
@@ -47,7 +48,7 @@ func sampleLogRows() []Row {
 		entry(LogEntry{}, facts.Entry{Op: facts.Waived, Ad: ad, Outcome: facts.Rejected, Reason: "why", EndsWalk: true, CID: cidOf(1)}),
 		entry(LogEntry{}, facts.Entry{Op: facts.Requeued, Ad: ad}),
 		entry(LogEntry{}, facts.Entry{
-			Op: facts.Inherited, Ad: ad, Outcome: facts.Applied, IsCheckpoint: true, Position: facts.InheritedPosition(9), StoredAt: 5000,
+			Op: facts.Inherited, Ad: ad, Outcome: facts.Applied, IsCheckpoint: true, Position: LedgerID(7).Position(9), StoredAt: 5000,
 		}),
 		entry(LogEntry{}, facts.Entry{Op: facts.Registered, Provider: &facts.Provider{
 			ID: "provider", LastAd: cidOf(1), LastAdTime: later, Last: origin, Addrs: []string{"/a", "/b"}, AddrsFrom: origin,
@@ -184,8 +185,8 @@ func FuzzLogKeys(f *testing.F) {
 
 func TestMemberKeysSortLikeMembers(t *testing.T) {
 	members := []Member{
-		{facts.InheritedPosition(1), LogName{9, 9}},
-		{facts.InheritedPosition(1 << 40), LogName{9, 9}},
+		{LedgerID(7).Position(1), LogName{9, 9}},
+		{LedgerID(7).Position(1 << 40), LogName{9, 9}},
 		{facts.Position{Seen: sampleBorn, Below: 256}, LogName{9, 9}},
 		{facts.Position{Seen: sampleBorn, Below: 1}, LogName{1, 256}},
 		{facts.Position{Seen: sampleBorn, Below: 1}, LogName{2, 1}},
@@ -196,5 +197,29 @@ func TestMemberKeysSortLikeMembers(t *testing.T) {
 		if older := members[i]; older.Compare(m) >= 0 || bytes.Compare(key(older), key(m)) >= 0 {
 			t.Errorf("%v does not sort before %v", older, m)
 		}
+	}
+}
+
+// TestLedgersStayApart checks that the positions of two old stores never mix. An old removal in one could otherwise kill the content of
+// the other. 20,000 IDs of 18 bits would have hundreds of collisions.
+func TestLedgersStayApart(t *testing.T) {
+	ids := make([]LedgerID, 20_000)
+	for i := range ids {
+		ids[i] = NewLedgerID()
+	}
+	slices.Sort(ids)
+	walk := facts.Position{Seen: sampleBorn, Below: 1 << 40}
+	previous := facts.Position{}
+	for _, id := range ids {
+		for _, old := range []Position{0, 1, 1 << 32, 1<<32 + 1, MaxPosition} {
+			at := id.Position(old)
+			if got, ok := LedgerOf(at); !ok || got != id || !previous.Before(at) || !at.Before(walk) {
+				t.Fatalf("position %d of ledger %d is %v, which has the ledger %d and follows %v", old, id, at, got, previous)
+			}
+			previous = at
+		}
+	}
+	if id, ok := LedgerOf(walk); ok {
+		t.Errorf("the position of a walk has the ledger %d", id)
 	}
 }

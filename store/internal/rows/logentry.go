@@ -211,7 +211,7 @@ func (c *codec) clock(v *segment.Time, base segment.Time) {
 
 func (c *codec) position(p *facts.Position, base segment.Time) {
 	c.clock(&p.Seen, base)
-	c.uint32(&p.Below)
+	c.uvarint(&p.Below)
 }
 
 func (c *codec) origin(o *facts.Origin, base segment.Time) {

@@ -13,23 +13,22 @@ import (
 	"github.com/signpost-index/signpost/internal/content/segment"
 )
 
-// The keys of the publishers' logs and their tables, which exist only in the format with segments. In addition to the components in the
-// package comment, they have these:
+// The keys of the publishers' logs and their tables. In addition to the components in the package comment, they have these:
 //
 //	pub4    the publisher's peer number, 4 bytes, big-endian
 //	seg4    the store's own number for one of the publisher's segments, 4 bytes, big-endian
 //	name8   seg4, followed by the entry's number, 4 bytes, big-endian
 //	hash10  a facts.AdID or a facts.ContextKey
-//	pos12   a facts.Position, so that older positions sort first: Seen, 8 bytes, and the complement of Below, 4 bytes
+//	pos16   a facts.Position, so that older positions sort first: Seen, 8 bytes, and the complement of Below, 8 bytes
 const (
 	PrefixEntry      = 'A' // A pub4 name8                     LogEntry
 	PrefixHead       = 'B' // B pub4                           LogHead
 	PrefixSegment    = 'G' // G pub4 seg4                      Segment
 	PrefixAd         = 'J' // J hash10 pub4                    AdIndex
 	PrefixMembers    = 'C' // C pub4 hash10                    ContextIndex
-	PrefixMember     = 'M' // M pub4 hash10 class pos12 name8  a member that is not in its ContextIndex; no value
+	PrefixMember     = 'M' // M pub4 hash10 class pos16 name8  a member that is not in its ContextIndex; no value
 	PrefixDirty      = 'D' // D pub4 hash10                    a context that needs work; no value
-	PrefixQueue      = 'Q' // Q pub4 queue pos12 hash10        an advertisement that needs work; no value
+	PrefixQueue      = 'Q' // Q pub4 queue pos16 hash10        an advertisement that needs work; no value
 	PrefixUpload     = 'U' // U pub4 hash10                    an advertisement with an Upload; no value
 	PrefixDuplicated = 'T' // T pub4 hash10                    an advertisement with several items; no value
 	PrefixSubject    = 'F' // F hash10 op pub4                 the LogName of the newest Registered or Extended entry of a subject
@@ -73,6 +72,15 @@ func (c *codec) difference(v *uint32, base uint32) {
 	}
 }
 
+// offset is like difference for 64 bits. The difference may wrap around.
+func (c *codec) offset(v *uint64, base uint64) {
+	n := int64(*v - base)
+	c.varint(&n)
+	if c.reading {
+		*v = base + uint64(n)
+	}
+}
+
 // AdID returns the keyed hash that stands for an advertisement in logs, or the zero value if ad is undefined.
 func (s *KeySecret) AdID(ad cid.Cid) facts.AdID {
 	if !ad.Defined() {
@@ -92,7 +100,7 @@ func (s *KeySecret) ContextKey(provider peer.ID, contextID []byte) facts.Context
 
 // LogKey returns the prefix that all of a publisher's keys of one kind share. It has the capacity for any of those keys.
 func LogKey(prefix byte, publisher uint32) []byte {
-	const longest = 1 + 4 + facts.HashBytes + 1 + 12 + 8
+	const longest = 1 + 4 + facts.HashBytes + 1 + 16 + 8
 	return binary.BigEndian.AppendUint32(append(make([]byte, 0, longest), prefix), publisher)
 }
 
@@ -166,7 +174,7 @@ func appendName(k []byte, name LogName) []byte {
 }
 
 func appendPosition(k []byte, p facts.Position) []byte {
-	return binary.BigEndian.AppendUint32(binary.BigEndian.AppendUint64(k, uint64(p.Seen)), ^p.Below)
+	return binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(k, uint64(p.Seen)), ^p.Below)
 }
 
 // LogKeyParts has the components of any key of a log. Those that the key does not have are zero.
@@ -229,6 +237,9 @@ func (c *codec) namePart() (name LogName) {
 
 func (c *codec) positionPart() (p facts.Position) {
 	p.Seen = segment.Time(c.uintPart(8))
-	p.Below = ^uint32(c.uintPart(4))
+	p.Below = ^c.uintPart(8)
 	return p
 }
+
+// LedgerPrefixes lists the rows of the logs that grow with the history of the chains.
+var LedgerPrefixes = []byte{PrefixEntry, PrefixAd, PrefixMembers, PrefixMember, PrefixQueue}

@@ -311,7 +311,7 @@ func (w *ContextIndex) fields(c *codec) {
 	member := func(m *Member, hasPosition bool) {
 		if hasPosition {
 			c.clock(&m.Position.Seen, base.Position.Seen)
-			c.difference(&m.Position.Below, base.Position.Below)
+			c.offset(&m.Position.Below, base.Position.Below)
 		} else if c.reading {
 			m.Position = w.Classes[Current].Last.Position
 		}

@@ -9,8 +9,8 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 )
 
-// Provider is a provider's registry entry. It holds the latest ad and the latest addresses, each with a Register that
-// decides which ads may overwrite the value.
+// Provider is a provider's registry entry. It holds the latest ad and the latest addresses, each with the publisher that
+// has written it.
 type Provider struct {
 	Last       Register
 	LastAd     cid.Cid
@@ -32,7 +32,7 @@ func (w *Provider) fields(c *codec) {
 // ExtendedSet is the set of extended providers of one context, or of the whole chain if the context ID is empty.
 // Storing a set that has no providers and whose Override is false deletes the existing set.
 //
-// In a set read from the store, Publisher and Pos identify the ad that wrote the set, if known. These two fields are
+// In a set read from the store, Publisher and Pos are those of its Register. These two fields are
 // ignored when a set is stored.
 type ExtendedSet struct {
 	Override  bool
@@ -49,8 +49,7 @@ type ExtendedProvider struct {
 	Metadata []byte
 }
 
-// Extended is the row for one set of extended providers. A row with an empty set is a tombstone, which prevents
-// older ads from restoring the set.
+// Extended is the row for one set of extended providers. Only formats 8 to 10 have rows whose set has no effect.
 type Extended struct {
 	Register
 	Set ExtendedSet

@@ -24,12 +24,8 @@ type Record struct {
 // Held reports whether the record has metadata. Lookups return only such records.
 func (w Record) Held() bool { return w.Pos != 0 }
 
-// OnlyRemembers reports whether the record is a tombstone. A tombstone has neither metadata nor postings, and only
-// keeps the positions in SeenList, so that older ads cannot restore the removed record.
-func (w Record) OnlyRemembers() bool { return !w.Held() && w.Own.ID == 0 && w.Others == 0 }
-
-// Empty reports whether the record holds no information and can be deleted.
-func (w Record) Empty() bool { return w.OnlyRemembers() && len(w.SeenList) == 0 }
+// Empty reports whether the record has neither metadata nor postings.
+func (w Record) Empty() bool { return !w.Held() && w.Own.ID == 0 && w.Others == 0 }
 
 // Flags in the first byte of a record row. In a row that only points to another record (see IsForward), the first byte
 // is 0.
@@ -179,12 +175,12 @@ func DecodeCount(b []byte) (n uint64, err error) {
 	return n, err
 }
 
-// Generation is the set of postings that one publisher added to a record between two removals. If the
-// generation has its own row, Publisher and First are stored in the key.
+// Generation is a set of postings of one publisher that share a record ID: an item, or the content of a relayed record. If the generation
+// has its own row, Publisher and First are stored in the key.
 type Generation struct {
 	ID          uint64 // record ID used in the postings; 0 means no generation
 	Publisher   uint32
-	First, Last Position // positions of the oldest and newest ad in the generation
+	First, Last Position // in formats 8 to 10, the positions of its oldest and newest ad
 	Postings    uint64   // number of postings added by committed ads
 }
 

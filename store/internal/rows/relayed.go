@@ -6,7 +6,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 )
 
-// Prefixes of the pseudo peer IDs for relayed records and for bulk loads. Each prefix is a non-minimal varint. A real
+// Prefixes of the pseudo peer IDs for relayed records and for imports. Each prefix is a non-minimal varint. A real
 // peer ID is a multihash, and no valid multihash starts with such a varint, so these IDs cannot collide with real peer
 // IDs.
 const (
@@ -23,12 +23,9 @@ func CutRelayed(p peer.ID) (provider peer.ID, ok bool) {
 	return peer.ID(text), ok
 }
 
-// MaxLoadName is the maximum length of a bulk load's name, in bytes.
-const MaxLoadName = 64
+// ImportCursors is the pseudo peer ID under which an unfinished import stores its Cursor rows.
+const ImportCursors = peer.ID(loadPrefix + "storetheindex")
 
-// Load returns the pseudo peer ID under which the cursors of a bulk load are stored.
-func Load(name string) peer.ID { return peer.ID(loadPrefix + name) }
-
-// Imported is a pseudo peer ID. It takes the place of the publisher in the ledger entries of imported advertisements,
+// Imported is a pseudo peer ID. It takes the place of the publisher in the outcomes of imported advertisements,
 // because their real publisher is unknown.
 const Imported = peer.ID(loadPrefix + "imported")

@@ -18,7 +18,7 @@ func (s *State) Admit(publisher peer.ID, bytes int, putFn func() error) error {
 	}
 	s.admission.RLock()
 	defer s.admission.RUnlock()
-	if !s.Takes(publisher) && !s.Fills(publisher) {
+	if !s.Takes(publisher) {
 		return engine.ErrFrozen
 	}
 	if err := s.Space.Admit(bytes); err != nil {

@@ -2,17 +2,8 @@ package state
 
 import "github.com/libp2p/go-libp2p/core/peer"
 
-// Two kinds of row are counted in memory, so that transactions do not have to scan them. A transaction that adds or
-// deletes such a row must call one of the methods in this file. The counts change when the transaction commits.
-
-// Cursors returns the number of committed rows under PrefixCursor.
-func (t *Tx) Cursors() int { return t.State.cursors }
-
-// CursorAdded counts a new row under PrefixCursor.
-func (t *Tx) CursorAdded() { t.After(func() { t.State.cursors++ }) }
-
-// CursorDeleted counts the deletion of a row under PrefixCursor.
-func (t *Tx) CursorDeleted() { t.After(func() { t.State.cursors-- }) }
+// The announced heads of unknown publishers are counted in memory, so that transactions do not have to scan them. A transaction that adds
+// or deletes such a row must call one of the methods in this file. The count changes when the transaction commits.
 
 // UnknownAnnounced returns the number of unknown publishers whose announced head is stored (see chains.MaxAnnounced).
 // It does not include this transaction's changes.

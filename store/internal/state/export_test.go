@@ -7,10 +7,9 @@ type Memory struct {
 	Publishers map[peer.ID]*Publisher
 	Frozen     bool
 	Announced  map[peer.ID]bool
-	Cursors    int
 }
 
 // MemoryOf returns the in-memory state of a store that is idle or closed.
 func MemoryOf(s *State) Memory {
-	return Memory{s.publishers, s.freezeCommitted, s.announced, s.cursors}
+	return Memory{s.publishers, s.freezeCommitted, s.announced}
 }

@@ -95,3 +95,26 @@ func (s *State) Probe() error {
 		return errors.Join(err, t.Delete(key))
 	})
 }
+
+// SetPolicy implements store.Store.SetPolicy.
+func (s *State) SetPolicy(policy []byte) error {
+	if rows.CheckPolicy(policy) != nil {
+		return fmt.Errorf("policy of %d bytes: %w", len(policy), rows.ErrInvalid)
+	}
+	return s.ChangeNow("set policy", func(t *Tx) error { return t.Set([]byte(rows.KeyPolicy), policy) })
+}
+
+// UpdatePublisherState implements store.Store.UpdatePublisherState.
+func (s *State) UpdatePublisherState(publisher peer.ID, change func(*rows.PublisherState)) (st rows.PublisherState, err error) {
+	err = s.Change("update state of", publisher, func(t *Tx) error {
+		if st, _, err = engine.Get[rows.PublisherState](t.Batch, publisher); err != nil {
+			return err
+		}
+		change(&st)
+		if err := rows.CheckAddrs(st.Addrs); err != nil {
+			return err
+		}
+		return t.Put(publisher, &st)
+	})
+	return st, err
+}

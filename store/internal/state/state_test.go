@@ -23,11 +23,9 @@ var sameMemory = cmp.Options{cmp.Comparer(func(a, b cid.Cid) bool { return a.Equ
 
 // change makes one change of each kind that a Tx supports, for one publisher.
 func change(t *state.Tx) error {
-	*t.ChangeProgress("pub") = rows.Progress{Mark: storetest.Link(7, 6), MarkTime: storetest.Time, Height: 3}
-	t.ChangePublisher("pub").Runs = rows.Runs{}.With(0, rows.Run{Pos: 7, Place: rows.Place{Height: 3}})
+	*t.ChangeProgress("pub") = rows.Progress{Mark: rows.AdRef{Ad: storetest.CID(7), Pos: 7}, MarkTime: storetest.Time, Height: 3}
 	a := rows.Assignment{Publisher: "pub", Role: rows.RoleHolder, Time: storetest.Time}
-	return errors.Join(t.SetPublisherAddrs("pub", []string{"/dns/a"}), t.Assign(a),
-		t.SetRequests("pub", rows.RequestSkipped(rows.Stand{Ad: storetest.CID(5), Pos: 5})))
+	return errors.Join(t.SetPublisherAddrs("pub", []string{"/dns/a"}), t.Assign(a))
 }
 
 // TestStateInMemoryMatchesRows checks that a reopened store has the same in-memory state as the store that made the changes.
@@ -37,7 +35,8 @@ func TestStateInMemoryMatchesRows(t *testing.T) {
 	_, err := s.Update(change)
 	storetest.Must(t, err, s.Close())
 	again := storetest.Open(t, fs)
-	if diff := cmp.Diff(state.MemoryOf(s), state.MemoryOf(again), sameMemory); diff != "" || len(state.MemoryOf(again).Publishers) != 1 {
+	diff := cmp.Diff(state.MemoryOf(s.State), state.MemoryOf(again.State), sameMemory)
+	if diff != "" || len(state.MemoryOf(again.State).Publishers) != 1 {
 		t.Errorf("opened anew (-before +after):\n%s", diff)
 	}
 }
@@ -51,7 +50,7 @@ func TestChangeThatFailsChangesNothing(t *testing.T) {
 		t.Fatalf("update: %v, want its own error", err)
 	}
 	for range 2 {
-		if m := state.MemoryOf(s); len(m.Publishers) > 0 {
+		if m := state.MemoryOf(s.State); len(m.Publishers) > 0 {
 			t.Errorf("left in memory: %+v", m)
 		}
 		storetest.Must(t, s.Close())
@@ -68,8 +67,8 @@ func TestChangeReadsItsOwnWrites(t *testing.T) {
 		if again, err := tx.Number("pub"); again != number || number == 0 || err != nil {
 			t.Errorf("number %d, was %d, %v", again, number, err)
 		}
-		if tx.Progress("pub").Mark.Pos != 7 || tx.Publisher("pub").Runs.At(7).Height != 3 {
-			t.Errorf("progress and runs %+v", tx.Publisher("pub"))
+		if tx.Progress("pub").Mark.Pos != 7 || tx.Publisher("pub").Assignment.Role != rows.RoleHolder {
+			t.Errorf("got %+v", tx.Publisher("pub"))
 		}
 		return nil
 	})
@@ -109,38 +108,6 @@ func TestPeerNumbersAreNeverReused(t *testing.T) {
 		if p, err := s.Peers.Name(s.Rows, n); p != want || err != nil {
 			t.Errorf("number %d is that of %s, %v; want %s", n, p, err, want)
 		}
-	}
-}
-
-// TestPassedStaysBelowAdsToBeAppliedAgain covers Passed, the position up to which the store may forget removals. It must not advance beyond
-// ads that will be reapplied, because those ads must be checked against newer removals.
-func TestPassedStaysBelowAdsToBeAppliedAgain(t *testing.T) {
-	for name, tc := range map[string]struct {
-		again uint64 // number of ads queued for reapplying
-		w     rows.Revisit
-		want  rows.Position
-	}{
-		"nothing":             {0, rows.Revisit{}, 100},
-		"an ad is noted":      {1, rows.Revisit{}, 0},
-		"skipped ads":         {0, rows.Revisit{Skipped: true, Floor: rows.Stand{Ad: storetest.CID(1), Pos: 30}}, 0},
-		"a backfill":          {0, rows.Revisit{Fill: true, Top: storetest.Link(90, 0)}, 0},
-		"followed ads":        {0, rows.Revisit{Follow: true, Since: storetest.Link(80, 0), Until: storetest.Link(20, 0)}, 0},
-		"all ads, not walked": {0, rows.Revisit{All: true}, 0},
-		"all ads, walked":     {0, rows.Revisit{All: true, Walked: true}, 100},
-		"an ad by its name":   {0, rows.Revisit{Ads: []cid.Cid{storetest.CID(1)}}, 0},
-	} {
-		s := storetest.Open(t, vfs.NewMem())
-		_, err := s.Update(func(tx *state.Tx) error {
-			p := tx.ChangeProgress("pub")
-			p.Mark, p.Again = storetest.Link(100, 0), tc.again
-			return tx.SetRequests("pub", rows.RequestsOf(tc.w))
-		})
-		storetest.Must(t, err, s.Read(func(tx *state.Tx) error {
-			if got := tx.Passed("pub"); got != tc.want {
-				t.Errorf("%s: passed %d, want %d", name, got, tc.want)
-			}
-			return nil
-		}))
 	}
 }
 

@@ -3,7 +3,6 @@ package state
 import (
 	"errors"
 	"slices"
-	"time"
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
@@ -18,8 +17,6 @@ type Tx struct {
 	Batch   *rowcache.Batch // the batch of engine.Tx, with cached point reads
 	State   *State
 	changed map[peer.ID]*Publisher
-
-	refusesViolations bool
 }
 
 // Update runs fn as a transaction and returns the commit's sequence number. If fn returns an error, nothing is
@@ -82,25 +79,15 @@ func (s *State) Read(fn func(*Tx) error) error {
 // Has reports whether a row exists.
 func (t *Tx) Has(key []byte) (bool, error) { return engine.Has(t.Batch, key) }
 
-// finish writes the Progress and Runs rows of each changed publisher. These rows are written only at the end, because a
-// transaction may update them many times. finish also checks the invariants, and schedules the in-memory updates.
+// finish writes the Progress row of each changed publisher, which a transaction may have updated many times. It also schedules the
+// in-memory updates.
 func (t *Tx) finish() error {
 	for id, p := range t.changed {
 		t.Peers = append(t.Peers, id)
-		before := t.State.publisher(id)
-		if err := t.checkChange(id, before, p); err != nil {
-			return err
-		}
-		if p.Progress != before.Progress {
+		if p.Progress != t.State.publisher(id).Progress {
 			if err := t.Put(id, &p.Progress); err != nil {
 				return err
 			}
-		}
-		if sameRuns(p.Runs, before.Runs) {
-			continue
-		}
-		if err := t.SetOrDelete(rows.Key(&p.Runs, id), len(p.Runs) > 0, rows.Encode(&p.Runs)); err != nil {
-			return err
 		}
 	}
 	if len(t.Records) > 0 {
@@ -112,12 +99,6 @@ func (t *Tx) finish() error {
 	return nil
 }
 
-// sameRuns reports whether a and b are the same slice. This suffices to detect changes, because Runs are
-// immutable.
-func sameRuns(a, b rows.Runs) bool {
-	return len(a) == len(b) && (len(a) == 0 || &a[0] == &b[0])
-}
-
 // Publisher returns the state of a publisher, including this transaction's changes. The caller must not modify the
 // result.
 func (t *Tx) Publisher(id peer.ID) *Publisher {
@@ -127,7 +108,7 @@ func (t *Tx) Publisher(id peer.ID) *Publisher {
 	return t.State.publisher(id)
 }
 
-// ChangePublisher returns a modifiable copy of a publisher's state. Changes to its Progress and Runs are
+// ChangePublisher returns a modifiable copy of a publisher's state. Changes to its Progress are
 // written when the transaction commits.
 func (t *Tx) ChangePublisher(id peer.ID) *Publisher {
 	p := t.change(id)
@@ -175,37 +156,6 @@ func (t *Tx) SetPublisherAddrs(pub peer.ID, addrs []string) error {
 	return t.SetInfo(pub, info)
 }
 
-// Requests returns a publisher's reprocessing requests.
-func (t *Tx) Requests(pub peer.ID) rows.Requests { return t.Publisher(pub).Requests }
-
-// SetRequests writes a publisher's reprocessing requests, or deletes their row if w is empty.
-//
-// If the reported progress thereby passes skipped ads, SetRequests also updates the time of the mark. A pool measures from that time how
-// long the store has had their content. The end of a backfill also clears Assignment.Fill.
-func (t *Tx) SetRequests(pub peer.ID, w rows.Requests) error {
-	if err := t.State.CheckRanges(); err != nil {
-		if w.Fill != nil {
-			return err
-		}
-		w = rows.Requests{} // the log's queues have all outstanding work
-	}
-	if t.Takes(pub) && rows.StandOf(t.Progress(pub), w).Pos > t.Stand(pub).Pos {
-		t.ChangeProgress(pub).MarkTime = time.Now()
-	}
-	empty := w.IsEmpty()
-	if empty {
-		w = rows.Requests{}
-	}
-	if a := t.Publisher(pub).Assignment; a.Fill != nil && w.Fill == nil {
-		a.Fill = nil
-		if err := t.Assign(a); err != nil {
-			return err
-		}
-	}
-	t.change(pub).Requests = w
-	return t.SetOrDelete(rows.Key(&w, pub), !empty, rows.Encode(&w))
-}
-
 // Assign writes an assignment.
 func (t *Tx) Assign(a rows.Assignment) error {
 	t.change(a.Publisher).Assignment = a
@@ -218,10 +168,10 @@ func (t *Tx) Unassign(pub peer.ID) error {
 	return t.Delete(rows.PeerKey(rows.PrefixAssignment, pub))
 }
 
-// DeletePublisher deletes the rows and the state of a publisher that has no role, no advertisements and no reprocessing request. The
+// DeletePublisher deletes the rows and the state of a publisher that has no role and no advertisements. The
 // transaction must not change that publisher otherwise.
 func (t *Tx) DeletePublisher(pub peer.ID) (err error) {
-	for _, prefix := range []byte{rows.PrefixPublisher, rows.PrefixProgress, rows.PrefixPlaces, rows.PrefixState} {
+	for _, prefix := range []byte{rows.PrefixPublisher, rows.PrefixProgress, rows.PrefixState} {
 		err = errors.Join(err, t.Delete(rows.PeerKey(prefix, pub)))
 	}
 	t.Peers = append(t.Peers, pub)
@@ -238,44 +188,4 @@ func (t *Tx) DeletePublisher(pub peer.ID) (err error) {
 // Takes reports whether the store accepts content from a publisher.
 func (t *Tx) Takes(publisher peer.ID) bool {
 	return !t.State.freezeCommitted && t.Publisher(publisher).Assignment.Role != rows.RoleHolder
-}
-
-// Fills reports whether the store accepts content from a publisher for one range, which it does in either role.
-func (t *Tx) Fills(publisher peer.ID) bool {
-	return !t.State.freezeCommitted && t.Publisher(publisher).Assignment.Fill != nil
-}
-
-// StoppedAt returns the position at which the store stopped accepting a publisher's content, or 0 if it accepts content.
-func (t *Tx) StoppedAt(publisher peer.ID) rows.Position {
-	p := t.Publisher(publisher)
-	switch {
-	case t.Takes(publisher):
-		return 0
-	case p.Assignment.Role == rows.RoleHolder:
-		return p.Assignment.Stop.Pos
-	}
-	return p.Info.Frozen.Pos
-}
-
-// Stand returns the progress to report for a publisher; see rows.StandOf.
-func (t *Tx) Stand(pub peer.ID) rows.Stand { return rows.StandOf(t.Progress(pub), t.Requests(pub)) }
-
-// Passed returns the position up to which a publisher's history of removals and updates can be discarded. That history
-// only stops older ads from overwriting newer changes, so it is obsolete once all older ads are done.
-//
-// The result is normally the position of the progress mark, including this transaction's changes. It is 0 while ads are
-// being reprocessed, because a reprocessed ad must be checked against all newer removals.
-//
-// A request for skipped ads does not count while the store is frozen. Its walk starts from the newest ad after the freeze, and finds
-// the removals in the chain. Such a request never ends if the live content exceeds the disk, so the history would grow without limit.
-func (t *Tx) Passed(p peer.ID) rows.Position { return t.Publisher(p).passed(t.State.freezeCommitted) }
-
-func (p *Publisher) passed(frozen bool) rows.Position {
-	w := p.Requests
-	onlySkipped := w.Skipped != nil && w.Fill == nil && w.Follow == nil
-	awaitsUnfreeze := frozen && onlySkipped && w.Phase == rows.Walking
-	if p.Progress.Again > 0 || w.BearsOnMark() && !awaitsUnfreeze {
-		return 0
-	}
-	return max(p.Progress.Mark.Pos, p.Progress.Epoch) // ads from before a reset of the progress are never applied
 }

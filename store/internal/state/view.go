@@ -33,14 +33,11 @@ func (v View) Publishers() iter.Seq2[peer.ID, *Publisher] { return maps.All(v.s.
 // NumPublishers returns the number of publishers that Publishers yields.
 func (v View) NumPublishers() int { return len(v.s.publishers) }
 
-// Unfinished iterates over the publishers that have pending advertisements or a reprocessing request, in unspecified order.
+// Unfinished iterates over the publishers that have pending advertisements, in unspecified order.
 func (v View) Unfinished() iter.Seq2[peer.ID, *Publisher] { return maps.All(v.s.unfinished) }
 
 // NumKnown returns the number of publishers for which Publisher.Known is true.
 func (v View) NumKnown() int { return v.s.known }
-
-// Passed is like Tx.Passed.
-func (v View) Passed(id peer.ID) rows.Position { return v.s.publisher(id).passed(v.s.freezeCommitted) }
 
 // Frozen reports whether a freeze is committed. Unlike State.Frozen, it does not imply that the freeze is durable.
 func (v View) Frozen() bool { return v.s.freezeCommitted }
@@ -62,10 +59,4 @@ func (s *State) Known(id peer.ID) (p *Publisher) {
 func (s *State) Takes(publisher peer.ID) (takes bool) {
 	s.ReadView(func() { takes = !s.freezeCommitted && s.publisher(publisher).Assignment.Role != rows.RoleHolder })
 	return takes
-}
-
-// Fills is like Tx.Fills, but needs no transaction.
-func (s *State) Fills(publisher peer.ID) (fills bool) {
-	s.ReadView(func() { fills = !s.freezeCommitted && s.publisher(publisher).Assignment.Fill != nil })
-	return fills
 }

@@ -1,5 +1,5 @@
 // Package storetest provides helpers for testing the store's layers: in-memory stores, chains of advertisements (ads),
-// and functions that apply ads. It also checks that all rows are consistent.
+// and functions that apply ads through the reader. It also checks that all rows are consistent.
 package storetest
 
 import (
@@ -13,17 +13,15 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 	"github.com/ipfs/go-cid"
-	"github.com/libp2p/go-libp2p/core/peer"
 	"github.com/multiformats/go-multihash"
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/signpost-index/signpost/internal/testutil/seedtest"
-	"github.com/signpost-index/signpost/store/internal/apply"
 	"github.com/signpost-index/signpost/store/internal/database"
 	"github.com/signpost-index/signpost/store/internal/engine"
 	"github.com/signpost-index/signpost/store/internal/open"
+	"github.com/signpost-index/signpost/store/internal/reconcile"
 	"github.com/signpost-index/signpost/store/internal/records"
-	"github.com/signpost-index/signpost/store/internal/rows"
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
@@ -39,13 +37,13 @@ func Config(fs vfs.FS) engine.Config {
 }
 
 // Open opens a store, and closes it when the test ends.
-func Open(t testing.TB, fs vfs.FS) *state.State {
+func Open(t testing.TB, fs vfs.FS) *open.Layers {
 	t.Helper()
 	return OpenWith(t, Config(fs))
 }
 
 // OpenWith is like Open, but uses the given configuration.
-func OpenWith(t testing.TB, cfg engine.Config) *state.State {
+func OpenWith(t testing.TB, cfg engine.Config) *open.Layers {
 	t.Helper()
 	s, err := open.Store(cfg)
 	if err != nil {
@@ -59,8 +57,15 @@ func OpenWith(t testing.TB, cfg engine.Config) *state.State {
 	return s
 }
 
+// OpenReader is like OpenWith, but returns only the state and the reader.
+func OpenReader(t testing.TB, cfg engine.Config) (*state.State, *reconcile.Reader) {
+	t.Helper()
+	s := OpenWith(t, cfg)
+	return s.State, s.Reader
+}
+
 // AfterPowerLoss opens a copy of the store that contains only what would survive a power loss now.
-func AfterPowerLoss(t testing.TB, fs *vfs.MemFS) *state.State {
+func AfterPowerLoss(t testing.TB, fs *vfs.MemFS) *open.Layers {
 	t.Helper()
 	return Open(t, fs.CrashClone(vfs.CrashCloneCfg{}))
 }
@@ -100,90 +105,6 @@ func MHs(from, n uint64) []multihash.Multihash {
 // CID returns the n-th CID of a deterministic sequence.
 func CID(n uint64) cid.Cid { return cid.NewCidV1(cid.DagJSON, MH(n|1<<63)) }
 
-// Link returns a reference to an ad at pos whose predecessor is at prev. If prev is 0, the ad is the first of
-// its chain.
-func Link(pos, prev rows.Position) rows.AdRef {
-	ref := rows.AdRef{Ad: CID(uint64(pos)), Pos: pos}
-	if prev != 0 {
-		ref.Prev = CID(uint64(prev))
-	}
-	return ref
-}
-
-// Chain generates consecutive ads of one publisher.
-type Chain struct {
-	Publisher, Provider peer.ID
-	Last                rows.AdRef
-	salt                uint64
-}
-
-// NewChain returns an empty chain. Its ad CIDs differ from those of other publishers.
-func NewChain(publisher, provider peer.ID) *Chain {
-	c := &Chain{Publisher: publisher, Provider: provider}
-	for _, b := range []byte(publisher) {
-		c.salt = c.salt*31 + uint64(b)
-	}
-	c.salt &= 0xffffff
-	return c
-}
-
-// Next returns the next ad of the chain, with the given context ID and metadata.
-func (c *Chain) Next(ctx, metadata string) records.Ad {
-	ref := rows.AdRef{Prev: c.Last.Ad, Pos: c.Last.Pos + 10}
-	ref.Ad = CID(c.salt<<32 | uint64(ref.Pos))
-	c.Last = ref
-	return records.Ad{AdRef: ref, Publisher: c.Publisher, Provider: c.Provider, ContextID: []byte(ctx), Metadata: []byte(metadata)}
-}
-
-// Common effects: four kinds of applied ad, and an ad whose content is skipped.
-var (
-	Content  = records.Effect{Kind: records.EffectContent, Verdict: rows.Applied}
-	Metadata = records.Effect{Kind: records.EffectMetadata, Verdict: rows.Applied}
-	Removal  = records.Effect{Kind: records.EffectRemove, Verdict: rows.Applied}
-	Address  = records.Effect{Kind: records.EffectNone, Verdict: rows.Applied}
-	Skipped  = records.Effect{Kind: records.EffectMetadata, Verdict: rows.SkippedFrozen}
-)
-
-// Updating returns e with the provider update u added.
-func Updating(e records.Effect, u records.ProviderUpdate) records.Effect {
-	e.Provider = &u
-	return e
-}
-
-// Extended returns a set of extended providers with the given names.
-func Extended(names ...string) *rows.ExtendedSet {
-	set := &rows.ExtendedSet{}
-	for _, n := range names {
-		set.Providers = append(set.Providers, rows.ExtendedProvider{ID: peer.ID(n), Addrs: []string{"/dns/" + n}, Metadata: []byte(n)})
-	}
-	return set
-}
-
-// Write applies an ad, and fails the test on an error.
-func Write(t testing.TB, s *state.State, ad records.Ad, e records.Effect, mhs ...multihash.Multihash) engine.Seq {
-	t.Helper()
-	seq, err := TryWrite(s, ad, e, mhs...)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return seq
-}
-
-// TryWrite applies an ad, and returns any error.
-func TryWrite(s *state.State, ad records.Ad, e records.Effect, mhs ...multihash.Multihash) (engine.Seq, error) {
-	w, err := apply.Begin(s, ad)
-	if err != nil {
-		return 0, err
-	}
-	defer w.Abort()
-	if len(mhs) > 0 {
-		if err := w.Put(mhs); err != nil {
-			return 0, err
-		}
-	}
-	return w.Commit(e)
-}
-
 // Found returns the metadata of the records that contain mh, keyed by context ID.
 func Found(t testing.TB, s *state.State, mh multihash.Multihash) map[string]string {
 	t.Helper()
@@ -201,6 +122,16 @@ func Found(t testing.TB, s *state.State, mh multihash.Multihash) map[string]stri
 	return m
 }
 
+// CountRows returns the number of rows whose keys start with a prefix.
+func CountRows(t testing.TB, s *state.State, prefix byte) (n int) {
+	t.Helper()
+	Must(t, engine.ScanPrefix(s.Rows, []byte{prefix}, func(_, _ []byte) error {
+		n++
+		return nil
+	}))
+	return n
+}
+
 // Must fails the test if any of the errors is not nil.
 func Must(t testing.TB, errs ...error) {
 	t.Helper()
@@ -209,14 +140,6 @@ func Must(t testing.TB, errs ...error) {
 			t.Fatal(err)
 		}
 	}
-}
-
-// Positions returns the positions of the given ads.
-func Positions(refs []rows.AdRef) (pos []rows.Position) {
-	for _, r := range refs {
-		pos = append(pos, r.Pos)
-	}
-	return pos
 }
 
 // Rand returns a random source and logs its seed.

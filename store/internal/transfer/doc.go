@@ -1,6 +1,6 @@
 // Package transfer moves entries and items from one store to another. A Stream carries new entries, and the items that are still in the
-// reader's spool. A copy (rule 5 in doc/engineers/segments.md) takes the items that the source has beyond the target's, for any number of
-// segments and publishers, with one scan of the source's postings.
+// reader's spool. A copy (rule 5 in doc/engineers/replication.md) takes the items that the source has beyond the target's, for any number
+// of segments and publishers, with one scan of the source's postings.
 //
 // # Steps of a copy
 //

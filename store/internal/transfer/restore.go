@@ -9,7 +9,6 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/store/internal/engine"
-	"github.com/signpost-index/signpost/store/internal/exchange"
 	"github.com/signpost-index/signpost/store/internal/factlog"
 	"github.com/signpost-index/signpost/store/internal/postings"
 	"github.com/signpost-index/signpost/store/internal/rows"
@@ -20,7 +19,7 @@ const maxRestoreScans = 16
 
 // Restore loads the postings that the items in some ranges have within sorted spans of hashes. It adds them only to the items that the
 // store has, so it brings back no removed content. It works while the store is frozen, and does not make the postings durable.
-func (c *Store) Restore(ctx context.Context, source Source, ranges []Range, spans []exchange.Span) error {
+func (c *Store) Restore(ctx context.Context, source Source, ranges []Range, spans []postings.Span) error {
 	incarnation, err := c.currentIncarnation()
 	if err != nil {
 		return err
@@ -51,7 +50,7 @@ func (c *Store) Restore(ctx context.Context, source Source, ranges []Range, span
 }
 
 // restore loads the postings of some spans from one scan.
-func (j *job) restore(ctx context.Context, ranges []Range, spans []exchange.Span, records map[uint64]uint64) error {
+func (j *job) restore(ctx context.Context, ranges []Range, spans []postings.Span, records map[uint64]uint64) error {
 	var from postings.Hash
 	binary.BigEndian.PutUint64(from[:], spans[0][0])
 	err := j.source.Postings(ctx, ranges, from, func(page []postings.Posting, next postings.Hash) error {

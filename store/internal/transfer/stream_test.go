@@ -18,7 +18,6 @@ import (
 	"github.com/signpost-index/signpost/internal/content/facts"
 	"github.com/signpost-index/signpost/internal/content/segment"
 	"github.com/signpost-index/signpost/store/internal/engine"
-	"github.com/signpost-index/signpost/store/internal/exchange"
 	"github.com/signpost-index/signpost/store/internal/factlog"
 	"github.com/signpost-index/signpost/store/internal/reconcile"
 	"github.com/signpost-index/signpost/store/internal/records"
@@ -424,7 +423,7 @@ func TestFrozenFollowerGetsOnlyEntries(t *testing.T) {
 func TestFollowerWithoutQuotaGetsOnlyEntries(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, reader, follower := newPair(t)
-		follower.s.Quota.SetLimits(exchange.QuotaLimits{Content: 0, Chains: 1 << 30, Total: 1 << 30})
+		follower.s.Quota.SetLimits(engine.QuotaLimits{Content: 0, Chains: 1 << 30, Total: 1 << 30})
 		a := reader.ingest(c, 10)
 		follower.follow(c, reader)
 		follower.expect(false, a)

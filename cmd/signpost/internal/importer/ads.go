@@ -10,19 +10,18 @@ const importAdsBatch = 1024
 // advertisements records which advertisements storetheindex has processed, so that the new indexer can report their
 // status. It must run after Import.register has set each publisher's checkpoint.
 func (im *Import) advertisements(*Result) error {
-	inventory := im.to.Inventory
 	var batch []cid.Cid
 	err := im.from.ProcessedAds(func(ad cid.Cid) error {
 		batch = append(batch, ad)
 		if len(batch) < importAdsBatch {
 			return nil
 		}
-		err := inventory.AddImportedAds(batch)
+		err := im.to.AddAds(batch)
 		batch = batch[:0]
 		return err
 	})
 	if err != nil {
 		return err
 	}
-	return inventory.AddImportedAds(batch)
+	return im.to.AddAds(batch)
 }

@@ -131,9 +131,9 @@ func TestImportCountsSkippedMultihashesAndProviders(t *testing.T) {
 		must(err)
 		cfg := store.Config{Dir: im.work(), Secret: bytes.Repeat([]byte{1}, secretfile.IndexSecretBytes), MemoryBytes: 64 << 20, ReserveBytes: -1}
 		if run == 0 { // the first run simulates an import that is interrupted after it has loaded the multihashes
-			im.to, err = store.Open(cfg)
+			im.to, err = store.OpenImport(cfg)
 			must(err)
-			im.loader, err = im.to.Bulk.Loader("storetheindex")
+			im.loader, err = im.to.Loader()
 			must(err)
 			must(errors.Join(im.register(&Result{}), im.records(&Result{}), im.multihashes(&Result{}), im.to.Close()))
 		} else {

@@ -26,6 +26,7 @@ import (
 	"github.com/signpost-index/signpost/cmd/signpost/internal/storetheindex"
 	"github.com/signpost-index/signpost/internal/base/durable"
 	"github.com/signpost-index/signpost/internal/base/text"
+	"github.com/signpost-index/signpost/internal/content/facts"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -35,9 +36,6 @@ const (
 	minShrinkRatio     = 3       // minimum ratio of the old index's size to the new one's
 	checkpointKeyBytes = 21      // keys in a checkpoint are truncated to this; a resumed import rereads a few keys
 	maxRecordsFound    = 16_384  // maximum records that the store returns for a multihash
-	// importedAt is the position that the store gives to the last imported advertisement of a chain. Positions increase
-	// along a chain, so the large value leaves room to add older advertisements later.
-	importedAt = store.Position(1) << 32
 )
 
 // Part is the value of --part, such as 2/3 for the second of three shards. The publishers are divided into shards
@@ -62,7 +60,7 @@ type Import struct {
 	data  string
 	began time.Time
 
-	to        *store.Store
+	to        *store.Import
 	loader    *store.Loader
 	publisher map[peer.ID]peer.ID // each provider's publisher; only for the providers that are imported
 	// ids maps each old record ID to the record's ID in the new store. The old IDs are hashed to save memory, because
@@ -80,7 +78,7 @@ type Import struct {
 // run creates the new store or resumes filling it, and then renames it to its final path.
 func (im *Import) run(cfg store.Config) (err error) {
 	cfg.Dir = im.work()
-	if im.to, err = store.OpenUnconverted(cfg); errors.Is(err, store.ErrInUse) {
+	if im.to, err = store.OpenImport(cfg); errors.Is(err, store.ErrInUse) {
 		return fmt.Errorf("another import into %s is running", im.data)
 	} else if err == nil {
 		err = errors.Join(im.fill(), im.to.Close())
@@ -99,7 +97,7 @@ func (im *Import) run(cfg store.Config) (err error) {
 }
 
 func (im *Import) fill() (err error) {
-	if im.loader, err = im.to.Bulk.Loader("storetheindex"); err != nil {
+	if im.loader, err = im.to.Loader(); err != nil {
 		return err
 	}
 	if im.Done == nil {
@@ -181,8 +179,8 @@ func (im *Import) register(r *Result) error {
 			continue
 		}
 		r.Publishers++
-		if p.At.Defined() && !im.to.Progress(id).Mark.Ad.Defined() {
-			if err := im.to.SetMark(id, store.AdRef{Ad: p.At, Pos: importedAt}); err != nil && !errors.Is(err, store.ErrInvalid) {
+		if p.At.Defined() {
+			if err := im.to.SetMark(id, p.At); err != nil && !errors.Is(err, store.ErrInvalid) {
 				return err
 			}
 		}
@@ -242,8 +240,8 @@ func (im *Import) records(result *Result) error {
 			oversized++
 			return nil
 		}
-		batch = append(batch, store.LoadRecord{Publisher: publisher, Provider: r.Provider,
-			ContextID: bytes.Clone(r.ContextID), Metadata: bytes.Clone(r.Metadata)})
+		body := facts.Body{Provider: r.Provider, ContextID: bytes.Clone(r.ContextID), Metadata: bytes.Clone(r.Metadata)}
+		batch = append(batch, store.LoadRecord{Publisher: publisher, Body: body})
 		keys = append(keys, maphash.Bytes(im.seed, r.ID[:]))
 		if len(keys) < importBatch {
 			return nil

@@ -8,19 +8,19 @@ import (
 
 // traits are the properties of a report, apart from its publishers, on which the evaluation of a shard depends.
 type traits struct {
-	backend, process, zone string
-	id                     peer.ID
+	backend, process string
+	id               peer.ID
 
 	frozen, replicated, unwritable, incomplete bool
-	rough, silent, expired, hasBranches        bool
+	silent, expired                            bool
 }
 
 func (h Holdings) traits() traits {
 	c := h.Coverage
 	return traits{
-		backend: h.Backend, process: h.process, zone: c.Zone, id: c.ID,
+		backend: h.Backend, process: h.process, id: c.ID,
 		frozen: c.Frozen, replicated: c.Replicas > 1, unwritable: c.Unwritable, incomplete: c.Incomplete,
-		rough: h.Rough, silent: h.silent, expired: h.expired, hasBranches: h.branches != nil,
+		silent: h.silent, expired: h.expired,
 	}
 }
 
@@ -34,15 +34,14 @@ func changedShards(before, after []Holdings) (changed [shardCount]bool) {
 	}
 	for i, b := range after {
 		a := before[i]
-		markDifferences(&changed, (*[shardCount]*shard)(a.shards), (*[shardCount]*shard)(b.shards))
-		markDifferences(&changed, (*[shardCount]*shard)(a.baseline().shards), (*[shardCount]*shard)(b.baseline().shards))
-		markDifferences(&changed, a.branches, b.branches)
+		markDifferences(&changed, a.shards, b.shards)
+		markDifferences(&changed, a.baseline().shards, b.baseline().shards)
 	}
 	return changed
 }
 
-// markDifferences marks the shards in which a and b differ. Either both are nil, or neither is.
-func markDifferences[T any](changed *[shardCount]bool, a, b *[shardCount]*T) {
+// markDifferences marks the shards in which a and b differ.
+func markDifferences(changed *[shardCount]bool, a, b *shards) {
 	if a == b {
 		return
 	}

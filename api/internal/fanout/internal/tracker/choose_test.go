@@ -3,6 +3,8 @@ package tracker
 import (
 	"testing"
 	"time"
+
+	"github.com/signpost-index/signpost/api/internal/fanout/internal/tracker/trackertest"
 )
 
 func TestAssignerReportIsEvaluatedOnlyAfterChanges(t *testing.T) {
@@ -12,13 +14,13 @@ func TestAssignerReportIsEvaluatedOnlyAfterChanges(t *testing.T) {
 		h.Rough = rough
 		return h
 	}
-	direct, relayed := report(time.Hour, "p[..]@1", false).sharded(), report(time.Minute, "p[..]@2", true)
+	direct, relayed := report(time.Hour, "p:x1", false).sharded(), report(time.Minute, "p:x2", true)
 	var chosen map[string]Holdings
-	round := func(wantHeight uint64) *shards {
+	round := func(wantItems uint32) *shards {
 		t.Helper()
 		chosen = chooseReports(map[string]Holdings{"a": direct}, []Holdings{relayed}, chosen, now)
-		if got := chosen["a"].shards.find(relayed.Coverage.Publishers[0].Publisher).Height; got != wantHeight {
-			t.Errorf("got height %d, want %d", got, wantHeight)
+		if got := chosen["a"].shards.find("p").Log.Segments[trackertest.Segment('x')].Items; got != wantItems {
+			t.Errorf("got %d items, want %d", got, wantItems)
 		}
 		return chosen["a"].shards
 	}
@@ -26,8 +28,8 @@ func TestAssignerReportIsEvaluatedOnlyAfterChanges(t *testing.T) {
 	if round(2) != first {
 		t.Error("an unchanged report has new shards")
 	}
-	relayed = report(time.Minute, "p[..]@3", true)
+	relayed = report(time.Minute, "p:x3", true)
 	round(3)
-	direct = report(time.Hour, "p[..]@4", false).sharded()
+	direct = report(time.Hour, "p:x4", false).sharded()
 	round(4)
 }

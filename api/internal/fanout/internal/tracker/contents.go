@@ -16,13 +16,10 @@ type contents struct {
 	// supply lists, for each publisher, the content that each backend stores. It includes only backends whose reports
 	// are recent.
 	supply map[peer.ID][]holding
-	// divided lists the replicas that may have only a part of their chain, including those of old reports. They are marked as leaving,
-	// so they only show the order of advertisements.
-	divided map[peer.ID][]holding
 	// frozen and replicated list, by backend name, the content that other backends must have for the corresponding
 	// requirement in Coverage.
 	frozen, replicated map[string][]holdings.Replica
-	// lags lists the replicas that have read less of a chain than others. See stale.go.
+	// lags lists the replicas that have applied less of a log than others. See stale.go.
 	lags map[replicaKey]lag
 	// replacements lists, for each stale replica, the other backends that have its content.
 	replacements map[replicaKey]*Replacement
@@ -58,25 +55,18 @@ func newContents(reports []Holdings, n int, before *contents, now time.Time) *co
 	}
 	c := &contents{
 		supply:     make(map[peer.ID][]holding),
-		divided:    make(map[peer.ID][]holding),
 		frozen:     make(map[string][]holdings.Replica),
 		replicated: make(map[string][]holdings.Replica),
 		verdicts:   make(map[question]bool),
 	}
 	for _, h := range all {
 		if h.Coverage.Replicas > 1 {
-			c.replicated[h.Backend] = h.baselineContent()
-		}
-		content := h.content()
-		for _, p := range content {
-			if p.Layout != nil || len(p.Ranges) > 0 && p.Ranges[len(p.Ranges)-1].From != "" {
-				p.Leaving = true
-				c.divided[p.Publisher] = append(c.divided[p.Publisher], holding{backend: h.Backend, Replica: p})
-			}
+			c.replicated[h.Backend] = h.baseline().content()
 		}
 		if h.expired {
 			continue
 		}
+		content := h.content()
 		if h.Coverage.Frozen {
 			c.frozen[h.Backend] = content
 		}
@@ -126,11 +116,6 @@ func (c *contents) isCovered(content []holdings.Replica, unresponsive []string, 
 		responding = slices.Grow(responding[:0], len(c.supply[needed.Publisher]))
 		for _, h := range c.supply[needed.Publisher] {
 			if !h.incomplete && !slices.Contains(unresponsive, h.backend) {
-				responding = append(responding, h.Replica)
-			}
-		}
-		for _, h := range c.divided[needed.Publisher] {
-			if slices.Contains(unresponsive, h.backend) {
 				responding = append(responding, h.Replica)
 			}
 		}

@@ -9,21 +9,22 @@ import (
 	"time"
 
 	"github.com/signpost-index/signpost/internal/replicas/holdings"
+	"github.com/signpost-index/signpost/internal/replicas/placement"
 )
 
 // This file decides whether an answer is complete although some backends did not respond. Its invariant is that content
 // that the pool has reported as indexed is never answered with "not found".
 //
-// Each backend regularly reports which parts of which chains it stores (its holdings). The responding backends must
+// Each backend regularly reports which segments of which logs it stores (its holdings). The responding backends must
 // have all the content in the last report of the unresponsive backend. That backend may have ingested more since its
 // report, so one of these conditions must also be true:
 //
 //   - The backend is frozen, and has promised to stay frozen. It has no newer content.
 //   - The backend is replicated (admin.Coverage.Replicas). The pool reports newer content as indexed only when enough
 //     other indexers have it too (holdings.Confirmed). This is safe only while the number of recently failed domains
-//     (holdings.Domain) is below the number of replicas, and responding backends continue to ingest the affected publishers.
+//     (placement.Domain) is below the number of replicas, and responding backends continue to ingest the affected publishers.
 //
-// Replicas ingest independently, so at any moment one is slightly ahead of another. A replicated backend's report from
+// Replicas follow a reader, so at any moment one is slightly ahead of another. A replicated backend's report from
 // the previous polling round is therefore compared with the current reports of the others. As a result, no lookup fails
 // when a backend crashes during continuous ingest.
 //
@@ -44,7 +45,7 @@ type Coverage struct {
 	// formerAddresses lists the lost indexers that still have a report under their address. If a machine is reinstalled between two
 	// polls, both names are unresponsive, but that is one failure.
 	formerAddresses []formerAddress
-	// versions maps a backend's name to the version of its roles and stored chain ranges.
+	// versions maps a backend's name to the version of its roles.
 	versions map[string]string
 	// reports are the sharded reports from which the coverage was built, sorted by backend.
 	reports []Holdings
@@ -91,7 +92,7 @@ func (c *Coverage) HasRestarts() bool { return len(c.restarted()) > 0 }
 // have its content.
 type requirement struct {
 	until  time.Time // when the requirement expires; after that, it cannot be met
-	domain holdings.Domain
+	domain placement.Domain
 	// replicas is the pool's number of replicas. Fewer domains than this may have failed recently. It is 0 if this
 	// backend is exempt from that limit, because it is frozen or has been unreachable for a minute.
 	replicas int
@@ -131,7 +132,7 @@ func (c *Coverage) CompleteWithout(unresponsive []string, now time.Time) bool {
 // much content as the answer depends on.
 func (c *Coverage) meetsRequirements(unresponsive []string, now time.Time) bool {
 	key := strings.Join(unresponsive, "\n")
-	var failed []holdings.Domain // the domains in which a backend has failed recently
+	var failed []placement.Domain // the domains in which a backend has failed recently
 	replicas := math.MaxInt
 	for _, name := range unresponsive {
 		replicated := c.replicated[name]
@@ -195,7 +196,7 @@ func (c *Coverage) HasMoved(backend string) bool { return c.moved[backend] }
 // IsReplicated reports whether any backend belongs to a pool with several replicas.
 func (c *Coverage) IsReplicated() bool { return len(c.replicated) > 0 }
 
-// Differs reports whether the backends' roles or chain ranges, or the set of stale backends, have changed since an earlier Coverage.
+// Differs reports whether the backends' roles, or the set of stale backends, have changed since an earlier Coverage.
 func (c *Coverage) Differs(before *Coverage) bool {
 	return !maps.Equal(before.versions, c.versions) || !slices.Equal(before.stale, c.stale)
 }

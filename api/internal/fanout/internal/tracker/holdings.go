@@ -10,8 +10,8 @@ import (
 
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/internal/cluster/lost"
-	"github.com/signpost-index/signpost/internal/replicas/branch"
 	"github.com/signpost-index/signpost/internal/replicas/holdings"
+	"github.com/signpost-index/signpost/internal/replicas/placement"
 )
 
 // ConfirmedFor is how long a backend's report of its content (Holdings) is considered current. During that time, a
@@ -19,7 +19,7 @@ import (
 // when another backend with that content is down.
 const ConfirmedFor = holdings.ReliedOn
 
-// Holdings is one backend's report of which parts of which publishers' chains it stores. AsOf is the time at which the
+// Holdings is one backend's report of which segments of which publishers' logs it stores. AsOf is the time at which the
 // report was requested.
 type Holdings struct {
 	Backend string // the backend's name
@@ -28,18 +28,13 @@ type Holdings struct {
 	// for ConfirmedFor if HeldFor is 0.
 	HeldFor  time.Duration
 	Coverage admin.Coverage
-	// Rough is true if the report comes from the assigner instead of the backend itself. The assigner knows only the
-	// chain ranges. Other backends can therefore replace this backend only if together they have the complete chain.
+	// Rough is true if the report comes from the assigner instead of the backend itself.
 	Rough bool
 
 	// shards replaces Coverage.Publishers; see shards.go.
 	shards *shards
 	// origin is what the shards of an assigner's report were built from.
 	origin relayOrigin
-	// branches records which other backends are confirmed to be on the same branch of a chain as this backend. It is nil if the
-	// backend cannot be asked. known is the element for one shard; see inShard.
-	branches *[shardCount]*shardBranches
-	known    branch.Known
 
 	previous *Holdings // the report of the previous polling round, if it is recent
 	silent   bool      // the backend did not answer in this polling round
@@ -64,29 +59,13 @@ type relayOrigin struct {
 }
 
 // domain returns the backend's failure domain. Without a zone, each address is a domain of its own.
-func (h Holdings) domain() holdings.Domain {
-	return holdings.DomainOf(peer.ID(h.Backend), h.Coverage.Zone)
+func (h Holdings) domain() placement.Domain {
+	return placement.DomainOf(peer.ID(h.Backend), h.Coverage.Zone)
 }
 
 // lostName returns the name that the backend gets if the pool lists it as lost instead of under its address. An unresponsive backend
 // keeps its last report under that name, until the assigner's report arrives. Otherwise its removal would fail lookups in between.
 func (h Holdings) lostName() string { return lost.Of(h.Coverage.ID).Name() }
-
-func (h Holdings) end(p *admin.CoveredPublisher) branch.End {
-	if p.Log != nil {
-		return branch.End{Indexer: h.Coverage.ID}
-	}
-	return branch.EndOf(h.Coverage.ID, p.Ranges, p.Mark, p.Passed, p.Height).WithBeyond(p.BeyondGap)
-}
-
-func (h Holdings) byPublisher() map[peer.ID]*admin.CoveredPublisher {
-	all := make(map[peer.ID]*admin.CoveredPublisher, len(h.Coverage.Publishers))
-	for i := range h.Coverage.Publishers {
-		p := &h.Coverage.Publishers[i]
-		all[p.Publisher] = p
-	}
-	return all
-}
 
 // until returns the time at which the report expires.
 func (h Holdings) until() time.Time {
@@ -119,15 +98,15 @@ func (h Holdings) withPrevious(previous Holdings) Holdings {
 		recent = time.Since(previous.AsOf) <= ConfirmedFor
 	}
 	if recent && previous.Coverage.Replicas > 1 && previous.Coverage.ID == h.Coverage.ID {
-		previous.previous, previous.branches = nil, nil
+		previous.previous = nil
 		h.previous = &previous
 	}
 	return h
 }
 
 // withProgressOf returns the assigner's report h, updated from a report that came directly from the backend. For each
-// publisher, it uses the direct report's entry if that entry has the same chain ranges and more applied ads. The direct
-// report can be ahead, because the assigner reads the progress of a large indexer less often than frontends do.
+// publisher, it uses the direct report's entry if that has applied more of the log. The direct report can be ahead although it is older,
+// because the assigner reads the progress of a large indexer less often than its status.
 func (h Holdings) withProgressOf(direct Holdings) Holdings {
 	if direct.Coverage.ID != h.Coverage.ID || direct.shards == nil {
 		return h
@@ -136,20 +115,8 @@ func (h Holdings) withProgressOf(direct Holdings) Holdings {
 	for i := range h.Coverage.Publishers {
 		p := &h.Coverage.Publishers[i]
 		q := direct.shards.find(p.Publisher)
-		if q != nil && p.Log != nil && q.Log != nil {
-			if direct.AsOf.After(h.AsOf) {
-				*p = *q
-			}
-			continue
-		}
-		if q == nil || !slices.Equal(p.Ranges, q.Ranges) || !slices.Equal(p.Spans, q.Spans) || !slices.Equal(p.Borrowed, q.Borrowed) {
-			continue
-		}
-		p.EndHeight = q.EndHeight // the assigner does not know it
-		if holdings.Progress(q) > holdings.Progress(p) {
+		if q != nil && p.Log != nil && q.Log != nil && q.Log.HasApplied(p.Log.Report) && !p.Log.HasApplied(q.Log.Report) {
 			*p = *q
-		} else if q.Mark == p.Mark && q.Above == p.Above && q.Unsure == p.Unsure {
-			p.Gaps, p.More, p.Ahead = q.Gaps, q.More, q.Ahead // nor does it know which advertisements are missing
 		}
 	}
 	return h
@@ -169,9 +136,6 @@ func (h Holdings) inShard(n int) Holdings {
 	if h.shards != nil {
 		h.Coverage.Publishers = h.shards[n].list()
 	}
-	if h.branches != nil {
-		h.known = h.branches[n].known
-	}
 	if h.previous != nil {
 		h.previous = new(h.previous.inShard(n))
 	}
@@ -179,20 +143,7 @@ func (h Holdings) inShard(n int) Holdings {
 }
 
 // content returns what the backend stores, with one element for each publisher.
-func (h Holdings) content() []holdings.Replica {
-	content := holdings.ReplicasOf(h.Coverage, h.known)
-	for i := range content {
-		content[i].FromAssigner = h.Rough
-	}
-	return content
-}
-
-// baselineContent returns the content that other backends must have to replace this one; see baseline.
-func (h Holdings) baselineContent() []holdings.Replica {
-	baseline := h.baseline()
-	baseline.known = h.known
-	return baseline.content()
-}
+func (h Holdings) content() []holdings.Replica { return holdings.ReplicasOf(h.Coverage) }
 
 // sortedReports returns a sharded copy of the reports, sorted by backend.
 func sortedReports(all []Holdings) []Holdings {

@@ -13,7 +13,7 @@ import (
 	"github.com/signpost-index/signpost/internal/replicas/holdings"
 )
 
-// Teller reports which parts of which chains a backend stores. An admin.Client for the backend's find URL implements
+// Teller reports which segments of which logs a backend stores. An admin.Client for the backend's find URL implements
 // it.
 type Teller interface {
 	Coverage(ctx context.Context) (admin.Coverage, error)

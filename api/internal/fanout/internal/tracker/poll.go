@@ -12,7 +12,6 @@ import (
 	"github.com/signpost-index/signpost/internal/base/wait"
 	"github.com/signpost-index/signpost/internal/cluster/fetch"
 	"github.com/signpost-index/signpost/internal/cluster/process"
-	"github.com/signpost-index/signpost/internal/replicas/branch"
 	"github.com/signpost-index/signpost/internal/replicas/holdings"
 	"github.com/signpost-index/signpost/internal/replicas/verdicts"
 )
@@ -28,10 +27,6 @@ type Poller struct {
 	pool      Pool
 	recovered chan struct{} // signals Run that a backend has recovered or restarted
 	roundDone chan struct{} // signals AwaitFirstRound that a polling round has ended
-
-	staleAtLastCheck []string // the stale backends in the last call of askBranches; used only by Run
-	// quietRounds counts, for each shard, the rounds since its reports last changed. It is used only by Run.
-	quietRounds [shardCount]int
 }
 
 // NewPoller returns a Poller that does nothing until Run is called.
@@ -63,7 +58,8 @@ func (p *Poller) Run(ctx context.Context, assignerReports func(context.Context) 
 			relayed = assignerReports(ctx)
 		}
 		own = p.askHoldings(ctx, own)
-		previous = p.apply(ctx, chooseReports(own, relayed, previous, began), previous)
+		previous = chooseReports(own, relayed, previous, began)
+		p.pool.SetHoldings(slices.Collect(maps.Values(previous)))
 		// Mark the backends as responsive only now, so that the frontend does not become ready before it knows which
 		// content they store.
 		for _, m := range p.pool.Members() {
@@ -109,53 +105,38 @@ func (p *Poller) awaitRound(ctx context.Context, tick <-chan time.Time, last map
 	}
 }
 
-// apply adds branch information (see askBranches) to the reports of a polling round, passes the reports to SetHoldings,
-// and returns them.
-func (p *Poller) apply(ctx context.Context, current, previous map[string]Holdings) map[string]Holdings {
-	for name, branches := range p.askBranches(ctx, current, previous) {
-		if h, ok := current[name]; ok {
-			h.branches = branches
-			current[name] = h
-		}
-	}
-	p.pool.SetHoldings(slices.Collect(maps.Values(current)))
-	return current
-}
-
-// askAll calls ask for all backends concurrently, and returns the results by backend name.
-func askAll[A any](members []*Member, ask func(*Member) A) map[string]A {
-	byName := make(map[string]A)
-	answers, _ := fetch.All(members, maxConcurrentPolls, func(m *Member) (A, error) { return ask(m), nil })
+// askHoldings polls all backends concurrently, and returns their reports by name. last is the result of the previous round.
+func (p *Poller) askHoldings(ctx context.Context, last map[string]Holdings) map[string]Holdings {
+	ctx, cancel := context.WithTimeout(ctx, holdings.PollWithin)
+	defer cancel()
+	members := p.pool.Members()
+	answers, _ := fetch.All(members, maxConcurrentPolls, func(m *Member) (Holdings, error) { return m.poll(ctx, last[m.Name]), nil })
+	byName := make(map[string]Holdings, len(members))
 	for n, m := range members {
 		byName[m.Name] = answers[n]
 	}
 	return byName
 }
 
-// askHoldings polls all backends concurrently. A backend that does not respond keeps its previous report, from the
-// given map.
-func (p *Poller) askHoldings(ctx context.Context, last map[string]Holdings) map[string]Holdings {
-	ctx, cancel := context.WithTimeout(ctx, holdings.PollWithin)
-	defer cancel()
-	return askAll(p.pool.Members(), func(m *Member) Holdings {
-		if m.Teller == nil {
-			return Holdings{}
-		}
-		start := time.Now()
-		c, publishers, err := askCoverage(ctx, m.Teller, last[m.Name])
-		switch {
-		case err == nil:
-			held := time.Duration(min(c.HeldSeconds, admin.MaxHold.Seconds()) * float64(time.Second))
-			m.lastPoll.Store(&start)
-			return Holdings{Backend: m.Name, AsOf: start, HeldFor: held, Coverage: c, shards: publishers, process: m.Process.ID()}
-		case !errors.Is(err, admin.ErrNotSupported):
-			return last[m.Name]
-		case m.answersLookups(ctx):
-			m.lastPoll.Store(&start)
-			m.NoteAnswer()
-		}
+// poll returns the member's current report, or its last one if it does not respond.
+func (m *Member) poll(ctx context.Context, last Holdings) Holdings {
+	if m.Teller == nil {
 		return Holdings{}
-	})
+	}
+	start := time.Now()
+	c, publishers, err := askCoverage(ctx, m.Teller, last)
+	switch {
+	case err == nil:
+		held := time.Duration(min(c.HeldSeconds, admin.MaxHold.Seconds()) * float64(time.Second))
+		m.lastPoll.Store(&start)
+		return Holdings{Backend: m.Name, AsOf: start, HeldFor: held, Coverage: c, shards: publishers, process: m.Process.ID()}
+	case !errors.Is(err, admin.ErrNotSupported):
+		return last
+	case m.answersLookups(ctx):
+		m.lastPoll.Store(&start)
+		m.NoteAnswer()
+	}
+	return Holdings{}
 }
 
 // askCoverage requests a backend's report, and returns its publishers separately. If the Teller supports it, only the changes since
@@ -182,32 +163,4 @@ func askCoverage(ctx context.Context, t Teller, last Holdings) (c admin.Coverage
 	}
 	c.Publishers, c.Removed = nil, nil
 	return c, publishers, nil
-}
-
-// askBranches checks that backends are on the same branch of each chain, because a publisher's chain can fork. Each
-// responding backend is compared with the frozen, stale and replicated backends, which it may have to replace in lookups. The
-// results are by backend name, and are nil for a backend whose Teller is not a branch.Witness.
-func (p *Poller) askBranches(ctx context.Context, current, previous map[string]Holdings) map[string]*[shardCount]*shardBranches {
-	stale := p.pool.Coverage().stale
-	reports := sortedReports(slices.Collect(maps.Values(current)))
-	changed := changedShards(withoutBranches(sortedReports(slices.Collect(maps.Values(previous)))), withoutBranches(reports))
-	var needed [shardCount]*subjects // nil for the shards that need no questions
-	for n := range needed {
-		p.quietRounds[n]++
-		if changed[n] {
-			p.quietRounds[n] = 0
-		}
-		repeats := hasOpenQuestions(previous, n) && isRepetitionDue(n, p.quietRounds[n])
-		if changed[n] || repeats || !slices.Equal(stale, p.staleAtLastCheck) {
-			needed[n] = &subjects{neededEnds(reports, n, stale), gapsOf(reports, n)}
-		}
-	}
-	p.staleAtLastCheck = stale
-	return askAll(p.pool.Members(), func(m *Member) *[shardCount]*shardBranches {
-		w, ok := m.Teller.(branch.Witness)
-		if !ok {
-			return nil
-		}
-		return current[m.Name].askWitness(ctx, w, &needed, previous[m.Name])
-	})
 }

@@ -1,18 +1,15 @@
 package tracker
 
 import (
-	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
-	"github.com/libp2p/go-libp2p/core/peer"
-
-	"github.com/signpost-index/signpost/api/admin"
-	"github.com/signpost-index/signpost/internal/replicas/branch"
+	"github.com/signpost-index/signpost/api/internal/fanout/internal/tracker/trackertest"
 	"github.com/signpost-index/signpost/internal/replicas/holdings"
 )
 
@@ -48,7 +45,7 @@ func TestAbsenceEndsReservesAndIsFollowedByAReturn(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				p := newFixedPool(newMember("a", nil), newMember("b", nil))
 				poll := func(change func(*Holdings)) []Reserve {
-					a, b := replica("a", time.Now(), "p[..]@5"), replica("b", time.Now(), "p[..]@5")
+					a, b := replica("a", time.Now(), "p:x5"), replica("b", time.Now(), "p:x5")
 					a.Coverage.Rules, b.Coverage.Rules = "rules", "rules"
 					if change != nil {
 						change(&a)
@@ -82,26 +79,17 @@ func BenchmarkCoverageRound(b *testing.B) {
 		h := replica(fmt.Sprint("indexer-", i), time.Now().Add(time.Hour), "")
 		for p := range publishers {
 			if p%indexers == i || (p+1)%indexers == i {
-				h.Coverage.Publishers = append(h.Coverage.Publishers, admin.CoveredPublisher{
-					Publisher: peer.ID(fmt.Sprint("publisher-", p)), Role: admin.RoleOwner, Ranges: []admin.Range{{}}, Mark: fmt.Sprint(p), Height: 5,
-				})
+				h.Coverage.Publishers = append(h.Coverage.Publishers, trackertest.Publisher(fmt.Sprintf("publisher-%d:x5", p)))
 			}
 		}
 		own[h.Backend] = h
-		members = append(members, newMember(h.Backend, witness{}))
+		members = append(members, newMember(h.Backend, nil))
 	}
 	pool := newFixedPool(members...)
-	poller := NewPoller(pool)
 	var previous map[string]Holdings
 	for b.Loop() {
-		previous = poller.apply(b.Context(), chooseReports(own, nil, previous, time.Now()), previous)
+		previous = chooseReports(own, nil, previous, time.Now())
+		pool.SetHoldings(slices.Collect(maps.Values(previous)))
 		pool.Coverage().CountSpare(time.Now()) // compares the content of the backends
 	}
-}
-
-// witness is a Teller that reports every advertisement it is asked about as processed.
-type witness struct{ Teller }
-
-func (witness) Progress(_ context.Context, ads []string) ([]branch.Progress, error) {
-	return slices.Repeat([]branch.Progress{branch.Done}, len(ads)), nil
 }

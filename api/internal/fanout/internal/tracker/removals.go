@@ -7,7 +7,6 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/internal/content/segment"
-	"github.com/signpost-index/signpost/internal/replicas/holdings"
 )
 
 // This file applies the rules of stale.go, which keep removed content out of answers.
@@ -27,9 +26,8 @@ func (c *Coverage) DispensableStale(failing []string, poolSize int, now time.Tim
 	return dispensable
 }
 
-// ReplacementFor returns the replacement of a backend's replica, if that is stale and the replacement covers the advertisement at the given
-// height. Otherwise it returns nil.
-func (c *Coverage) ReplacementFor(backend string, publisher peer.ID, height uint64) *Replacement {
+// ReplacementFor returns the replacement of a backend's replica, or nil unless that is stale and has one.
+func (c *Coverage) ReplacementFor(backend string, publisher peer.ID) *Replacement {
 	if len(c.stale) == 0 {
 		return nil
 	}
@@ -37,24 +35,13 @@ func (c *Coverage) ReplacementFor(backend string, publisher peer.ID, height uint
 	if shard == nil {
 		return nil
 	}
-	r := shard.replacements[replicaKey{backend, publisher}]
-	if r == nil || !r.extent.includes(height) {
-		return nil
-	}
-	if !r.stale.OffChain && height > max(holdings.Progress(r.stale.CoveredPublisher), r.stale.AboveHeight) {
-		return nil // the advertisement is newer than the report, so the current replicas may not have it yet
-	}
-	return r
+	return shard.replacements[replicaKey{backend, publisher}]
 }
 
-// Awaits reports whether a writable backend stores content that the publisher's advertisement at the given height may remove. A height of 0
-// means unknown. The checkpoint of a backend that is reapplying older removals does not show which of them it has applied.
-func (c *Coverage) Awaits(backend string, publisher peer.ID, height uint64, change segment.Name) bool {
+// Awaits reports whether a writable backend keeps the publisher, and is not known to have applied the given entry of its log.
+func (c *Coverage) Awaits(backend string, publisher peer.ID, change segment.Name) bool {
 	shard := c.shards[shardOf(publisher)]
 	return shard != nil && !slices.Contains(c.unwritable, backend) && slices.ContainsFunc(shard.supply[publisher], func(h holding) bool {
-		if h.Log != nil {
-			return h.backend == backend && h.Log.Awaits(change)
-		}
-		return h.backend == backend && (h.Following || holdings.MustProcess(h.Ranges, h.Height, height))
+		return h.backend == backend && (h.Log == nil || h.Log.Awaits(change))
 	})
 }

@@ -15,43 +15,21 @@ type holding struct {
 	holdings.Replica
 }
 
-// Replacement is a stale replica, and the current replicas of the same publisher. They have all of its content, or that of the older
-// advertisements. The latter is usual in a pool that is short of space, because its indexers freeze at different heights.
+// Replacement is a stale replica, and the current replicas of the same publisher, which together have all of its reported content.
 type Replacement struct {
 	stale   holdings.Replica
 	current []holding
-	extent  replaced // what all current replicas have together
 }
 
-// replaced describes which content of a stale replica other replicas have.
-type replaced struct {
-	all  bool
-	upTo uint64 // if all is false, the height up to which they have the chain
-}
-
-// includes reports whether the other replicas have the content of a result. The height of a result is that of the newest advertisement
-// for its context, so no later one has added the content. It is 0 if unknown.
-func (r replaced) includes(height uint64) bool { return r.all || 0 < height && height <= r.upTo }
-
-// CoversWithout reports whether the current replicas have the content of a result at the given height, even without the named backends.
-func (r *Replacement) CoversWithout(absent []string, height uint64) bool {
-	return r.extentWithout(absent).includes(height)
-}
-
-func (r *Replacement) extentWithout(absent []string) replaced {
+// CoversWithout reports whether the current replicas have the content of the stale one, even without the named backends.
+func (r *Replacement) CoversWithout(absent []string) bool {
 	var others []holdings.Replica
 	for _, h := range r.current {
 		if !slices.Contains(absent, h.backend) {
 			others = append(others, h.Replica)
 		}
 	}
-	switch {
-	case len(others) == 0:
-		return replaced{}
-	case holdings.Compare(others, r.stale, holdings.ReportedContent, 1).Enough():
-		return replaced{all: true}
-	}
-	return replaced{upTo: holdings.PrefixHeight(others, r.stale)}
+	return len(others) > 0 && holdings.Compare(others, r.stale, holdings.ReportedContent, 1).Enough()
 }
 
 // findReplacements returns the replacement of each stale replica that has one.
@@ -61,10 +39,10 @@ func findReplacements(all []Holdings, lags map[replicaKey]lag, supply map[peer.I
 	}
 	replacements := make(map[replicaKey]*Replacement)
 	for _, h := range all {
-		for _, needed := range h.baselineContent() {
+		for _, needed := range h.baseline().content() {
 			key := replicaKey{h.Backend, needed.Publisher}
 			// An empty replica has no removed content. Its results are newer than its report, so no other replica may have them yet.
-			if !lags[key].stale || needed.IsEmptyOwner() {
+			if !lags[key].stale || needed.Log == nil || !needed.Log.HasItems() {
 				continue
 			}
 			// The baseline can be older than the report. Two equal replicas would each be ahead of the other's baseline.
@@ -76,7 +54,7 @@ func findReplacements(all []Holdings, lags map[replicaKey]lag, supply map[peer.I
 			}
 			r := &Replacement{stale: needed}
 			for _, other := range supply[needed.Publisher] {
-				// Two replicas can each miss removals that the other has. The one that has read further then counts as current.
+				// Two replicas can each miss removals that the other has. Each then counts as current for the other.
 				isCurrent := !lags[replicaKey{other.backend, needed.Publisher}].stale ||
 					other.backend != h.Backend && holdings.MayMissRemovals(latest, other.CoveredPublisher)
 				// A replica that is being released may be deleted already, so the absence of a record there does not show a removal.
@@ -84,8 +62,7 @@ func findReplacements(all []Holdings, lags map[replicaKey]lag, supply map[peer.I
 					r.current = append(r.current, other)
 				}
 			}
-			r.extent = r.extentWithout(nil)
-			if r.extent != (replaced{}) {
+			if r.CoversWithout(nil) {
 				replacements[key] = r
 			}
 		}

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/signpost-index/signpost/internal/replicas/holdings"
+	"github.com/signpost-index/signpost/internal/replicas/placement"
 )
 
 // In a replicated pool, a lookup need not query every backend. It leaves out a reserve: a set of backends whose simultaneous
@@ -128,7 +129,7 @@ func (c *Coverage) RulesDiffer() bool {
 
 // domains returns the backends of each failure domain. All frontends that use the same names get the same order.
 func (c *Coverage) domains() (domains []Reserve) {
-	index := make(map[holdings.Domain]int)
+	index := make(map[placement.Domain]int)
 	for _, h := range c.reports {
 		i, seen := index[h.domain()]
 		if !seen {

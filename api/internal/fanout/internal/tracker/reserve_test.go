@@ -5,9 +5,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/libp2p/go-libp2p/core/peer"
-
-	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/internal/replicas/holdings"
 )
 
@@ -33,9 +30,9 @@ func TestFullReplicaAnswersAlone(t *testing.T) {
 			var reports []Holdings
 			for _, name := range []string{"a", "b", "c"} {
 				members = append(members, &Member{Name: name, Liveness: new(Liveness)})
-				owned := admin.CoveredPublisher{Publisher: "p", Role: admin.RoleOwner, Ranges: []admin.Range{{}}, Mark: "head", Height: 5}
-				coverage := admin.Coverage{ID: peer.ID(name), Replicas: tc.replicas, Rules: "rules", Publishers: []admin.CoveredPublisher{owned}}
-				reports = append(reports, Holdings{Backend: name, AsOf: now, Coverage: coverage})
+				h := replica(name, now, "p:x5")
+				h.Coverage.Replicas, h.Coverage.Rules = tc.replicas, "rules"
+				reports = append(reports, h)
 			}
 			before := NewReports(reports).Evaluate(members, new(Coverage), now.Add(-holdings.ReportedAfter))
 			tc.change(&reports[0], &reports[2])

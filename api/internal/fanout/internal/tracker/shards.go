@@ -7,7 +7,6 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/api/admin"
-	"github.com/signpost-index/signpost/internal/replicas/branch"
 )
 
 // A pool can have 100,000 publishers, of which few change between two polling rounds. Reports are therefore split into shards
@@ -79,11 +78,4 @@ func (s *shards) find(publisher peer.ID) *admin.CoveredPublisher {
 		}
 	}
 	return nil
-}
-
-// shardBranches lists the other backends that are on the same branch as one backend, for the publishers of one shard. It is
-// immutable.
-type shardBranches struct {
-	known branch.Known
-	open  bool // some questions have no positive answer yet, so they are asked again; see isRepetitionDue
 }

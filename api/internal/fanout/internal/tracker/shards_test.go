@@ -14,7 +14,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/api/admin"
-	"github.com/signpost-index/signpost/internal/replicas/branch"
+	"github.com/signpost-index/signpost/api/internal/fanout/internal/tracker/trackertest"
 	"github.com/signpost-index/signpost/internal/replicas/holdings"
 	"github.com/signpost-index/signpost/internal/testutil/seedtest"
 )
@@ -26,8 +26,6 @@ type changingBackend struct {
 	header   admin.Coverage
 	versions []map[peer.ID]admin.CoveredPublisher
 	down     bool
-	forked   bool // simulates a fork: the backend reports that it lacks the other backends' advertisements
-	asked    int  // the number of calls of Progress
 }
 
 func (b *changingBackend) Coverage(ctx context.Context) (admin.Coverage, error) { return b.changes("") }
@@ -46,7 +44,7 @@ func (b *changingBackend) changes(cursor string) (admin.Coverage, error) {
 		known = b.versions[n]
 	}
 	for id, p := range current {
-		if known[id].Mark != p.Mark || known[id].Retried != p.Retried {
+		if known[id].Log != p.Log {
 			c.Publishers = append(c.Publishers, p)
 		}
 	}
@@ -58,16 +56,6 @@ func (b *changingBackend) changes(cursor string) (admin.Coverage, error) {
 	return c, nil
 }
 
-func (b *changingBackend) Progress(_ context.Context, ads []string) ([]branch.Progress, error) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	b.asked++
-	if b.forked {
-		return make([]branch.Progress, len(ads)), nil
-	}
-	return slices.Repeat([]branch.Progress{branch.Done}, len(ads)), nil
-}
-
 // deltaBackend is a changingBackend that also supports incremental reports, which list only the changes since a cursor.
 type deltaBackend struct{ *changingBackend }
 
@@ -75,12 +63,10 @@ func (b deltaBackend) CoverageSince(_ context.Context, cursor string) (admin.Cov
 	return b.changes(cursor)
 }
 
-func (b *changingBackend) setHeight(id peer.ID, height uint64) {
+func (b *changingBackend) setItems(id peer.ID, items uint64) {
 	current := b.versions[len(b.versions)-1]
-	current[id] = admin.CoveredPublisher{
-		Publisher: id, Role: admin.RoleOwner, Ranges: []admin.Range{{}}, Mark: fmt.Sprintf("%x-%d", string(id), height), Height: height,
-	}
-	if height == 0 {
+	current[id] = trackertest.Publisher(fmt.Sprintf("%s:x%d", string(id), items))
+	if items == 0 {
 		delete(current, id)
 	}
 }
@@ -127,33 +113,6 @@ func TestIncrementalReportsGiveTheSameDecisions(t *testing.T) {
 	})
 }
 
-func TestIdlePoolRarelyRepeatsUnansweredQuestions(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		var members []*Member
-		var higher *changingBackend
-		for height, name := range []string{"lower", "higher"} {
-			higher = &changingBackend{header: admin.Coverage{ID: peer.ID(name), Replicas: 2}, forked: true}
-			higher.versions = append(higher.versions, make(map[peer.ID]admin.CoveredPublisher))
-			higher.setHeight("p", uint64(height+1))
-			members = append(members, newMember(name, deltaBackend{higher}))
-		}
-		pool := newFixedPool(members...)
-		go NewPoller(pool).Run(t.Context(), nil)
-		time.Sleep(100*holdings.PollEvery + time.Second)
-
-		higher.mu.Lock()
-		if higher.asked > 20 {
-			t.Errorf("got %d requests in 100 rounds, want at most 20", higher.asked)
-		}
-		higher.forked = false
-		higher.mu.Unlock()
-		time.Sleep(30 * time.Second)
-		if !pool.coverage.Load().CompleteWithout([]string{"lower"}, time.Now()) {
-			t.Error("the new answer is not known after 30 seconds")
-		}
-	})
-}
-
 // changePool makes at most one random change to the backends.
 func changePool(rng *rand.Rand, pool []*changingBackend) {
 	for _, b := range pool {
@@ -161,27 +120,19 @@ func changePool(rng *rand.Rand, pool []*changingBackend) {
 		defer b.mu.Unlock()
 		b.versions = append(b.versions, maps.Clone(b.versions[len(b.versions)-1]))
 	}
-	b, id, height := pool[rng.IntN(len(pool))], peer.ID(fmt.Sprint("p", rng.IntN(4))), rng.Uint64N(4)
+	b, id, items := pool[rng.IntN(len(pool))], peer.ID(fmt.Sprint("p", rng.IntN(4))), rng.Uint64N(4)
 	switch rng.IntN(16) {
 	case 0, 1, 2:
-		b.setHeight(id, height)
+		b.setItems(id, items)
 	case 3, 4, 5, 6:
 		for _, b := range pool {
-			b.setHeight(id, height)
+			b.setItems(id, items)
 		}
 	case 7:
 		b.down = !b.down && rng.IntN(3) == 0
 	case 8:
-		// A backend learns of advertisements only by reading chains, which changes its report.
-		b.forked = !b.forked
-		current := b.versions[len(b.versions)-1]
-		for id, p := range current {
-			p.Retried = fmt.Sprint(len(b.versions))
-			current[id] = p
-		}
-	case 9:
 		b.header.Frozen = rng.IntN(4) == 0
-	case 10:
+	case 9:
 		b.header.Incomplete, b.header.Unwritable = rng.IntN(4) == 0, rng.IntN(4) == 0
 	}
 }
