@@ -6,10 +6,14 @@ import (
 	"testing"
 )
 
-// TestMonitoringNamesMetricsThatExist checks that every metric that the docs mention exists.
+// TestMonitoringNamesMetricsThatExist checks that every metric that the docs mention exists. The changelog also names those that a
+// release has removed.
 func TestMonitoringNamesMetricsThatExist(t *testing.T) {
 	made, found := metricNames(t), 0
 	for _, page := range pages(t) {
+		if page == "CHANGELOG.md" {
+			continue
+		}
 		for _, m := range regexp.MustCompile("`(signpost_[a-z0-9_]+)[`{]").FindAllStringSubmatch(read(t, page), -1) {
 			if found++; !slices.Contains(made, m[1]) {
 				t.Errorf("%s has %s, the code does not", page, m[1])
