@@ -17,6 +17,9 @@ import (
 // maxGaps limits the number of unfinished walks of one chain. Beyond the limit, the oldest is given up.
 const maxGaps = 1000
 
+// maxUnread is the number of unread ads that a session considers. It suffices to notice that maxGaps is exceeded.
+const maxUnread = maxGaps + 1
+
 // handleLoadError ends a walk at an ad that could not be loaded. It returns an error if the failure is local or the
 // publisher is down, and records any other failure as a gap to be retried.
 func (w *walk) handleLoadError(ctx context.Context, err error) error {
@@ -55,7 +58,7 @@ func (w *walk) handleLoadError(ctx context.Context, err error) error {
 // publisher's status. A requeue of that ad also fetches the ads behind it.
 func (w *walk) recordGap(trouble store.Trouble) error {
 	s := w.s
-	gaps, err := s.unread()
+	gaps, err := s.unread(maxUnread)
 	if err != nil {
 		return err
 	}

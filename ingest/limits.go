@@ -26,7 +26,7 @@ func (s *session) skipThrough(ad cid.Cid) error {
 		return nil
 	}
 	reader := s.i.reader
-	unread, err := s.unread()
+	unread, err := s.unread(maxUnread)
 	if err != nil {
 		return err
 	}

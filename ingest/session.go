@@ -153,9 +153,9 @@ func (s *session) readBacklog(after facts.Position, limit int) ([]job, error) {
 	return jobs, err
 }
 
-// unread returns the ads at which walks are to resume, newest first. A log that is being deleted has none.
-func (s *session) unread() ([]store.Waiting, error) {
-	unread, err := s.i.reader.Unread(s.publisher, maxGaps+1)
+// unread returns up to limit ads at which walks are to resume, newest first. A log that is being deleted has none.
+func (s *session) unread(limit int) ([]store.Waiting, error) {
+	unread, err := s.i.reader.Unread(s.publisher, limit)
 	if errors.Is(err, store.ErrLogBusy) {
 		return nil, nil
 	}
@@ -248,7 +248,7 @@ func (s *session) outcome(ctx context.Context, err error) outcome {
 		for _, sec := range k.sections {
 			due(sec.trouble.Next)
 		}
-	} else if unread, err := s.unread(); err == nil {
+	} else if unread, err := s.unread(maxUnread); err == nil {
 		for _, ad := range unread {
 			due(ad.Trouble.Next)
 		}

@@ -88,15 +88,13 @@ func (s *session) walkFromHead(ctx context.Context, head cid.Cid, t syncRequest)
 
 // resumeWalk continues one unfinished walk, and reports whether any was due.
 func (s *session) resumeWalk(ctx context.Context) (worked bool, err error) {
-	unread, err := s.unread()
-	now := time.Now()
-	n := slices.IndexFunc(unread, func(ad store.Waiting) bool { return s.skipsBackoff || !ad.Trouble.Next.After(now) })
-	if err != nil || n < 0 {
+	due, err := s.firstDueUnread()
+	if err != nil || due == nil {
 		return false, err
 	}
 
-	w := s.newWalk(unread[n].CID)
-	w.trouble, w.isStored = unread[n].Trouble, true
+	w := s.newWalk(due.CID)
+	w.trouble, w.isStored = due.Trouble, true
 	if reading := s.i.reader.Reading(s.publisher); reading.LimitDepth > 0 && !s.w.limit.from.Defined() {
 		s.w.limit.from, s.w.limit.depth = reading.LimitFrom, int(reading.LimitDepth)
 	}
@@ -104,6 +102,24 @@ func (s *session) resumeWalk(ctx context.Context) (worked bool, err error) {
 		return true, ignoreRestart(err)
 	}
 	return true, nil
+}
+
+// firstDueUnread returns the newest unread ad that is due, or nil. It reads only about as many as it must, because a relaxed policy makes
+// each rejected ad the start of a walk.
+func (s *session) firstDueUnread() (*store.Waiting, error) {
+	for limit := 1; ; limit = min(8*limit, maxUnread) {
+		unread, err := s.unread(limit)
+		if err != nil {
+			return nil, err
+		}
+		now := time.Now()
+		if n := slices.IndexFunc(unread, func(ad store.Waiting) bool { return s.skipsBackoff || !ad.Trouble.Next.After(now) }); n >= 0 {
+			return &unread[n], nil
+		}
+		if len(unread) < limit || limit == maxUnread {
+			return nil, nil
+		}
+	}
 }
 
 // ignoreRestart returns nil if a walk has ended because the chain is being read again from its head.

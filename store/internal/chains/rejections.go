@@ -5,9 +5,11 @@ import (
 	"errors"
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
+	"github.com/signpost-index/signpost/internal/base/wait"
 	"github.com/signpost-index/signpost/internal/content/facts"
 	"github.com/signpost-index/signpost/store/internal/factlog"
 	"github.com/signpost-index/signpost/store/internal/rows"
@@ -17,7 +19,12 @@ import (
 // maxCounted limits the rejections of one publisher whose reasons are read. The others count with the reason of the last of these.
 const maxCounted = 4096
 
+// countPause is the ratio of the pause after a count to its duration. Counting blocks all writes, and each batch of a rejected backlog
+// requests it.
+const countPause = 9
+
 func (c *Store) countRejections(ctx context.Context) error {
+	start := time.Now()
 	var publishers []peer.ID
 	c.s.BetweenTransactions(func() { publishers = slices.Collect(maps.Keys(c.recount)) })
 	for _, publisher := range publishers {
@@ -35,6 +42,9 @@ func (c *Store) countRejections(ctx context.Context) error {
 	if !c.s.Rejections.Complete() {
 		c.s.Rejections.SetComplete()
 		c.s.ChangeLog.NoteAll()
+	}
+	if len(publishers) > 0 {
+		wait.For(ctx, min(countPause*time.Since(start), time.Second))
 	}
 	return nil
 }
