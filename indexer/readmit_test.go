@@ -102,7 +102,7 @@ func TestRelaxedPolicyAppliesALongChain(t *testing.T) {
 	if testing.Short() {
 		t.Skip("publishes more than 10,000 advertisements")
 	}
-	t.Parallel()
+	// The test does not run in parallel with others, because it needs about 20 seconds of CPU time.
 	const ads = 10_100
 	dir, key, p := t.TempDir(), newKey(t), newAuthor(t)
 	start := func() *node { return startNode(t, func(c *Config) { c.DataDir, c.Key = dir, key }) }
