@@ -113,7 +113,8 @@ func TestReleasedFrozenIndexerHandsOff(t *testing.T) {
 		if st, err := frozen.API().Status(t.Context()); err != nil || !st.Frozen {
 			t.Errorf("status %+v, %v; want frozen", st, err)
 		}
-		p := &harness.Pool{Dir: dir, Indexers: []*harness.Indexer{frozen, harness.StartIndexer(t, dir, "new", "--assigned-only")}}
+		next := harness.StartIndexer(t, dir, "new", "--assigned-only", "--index-secret", filepath.Join(frozen.Dir, "index-secret"))
+		p := &harness.Pool{Dir: dir, Indexers: []*harness.Indexer{frozen, next}}
 		p.File = harness.WritePool(t, dir, p.Indexers...)
 		p.StartAssigner(t, harness.AnyPort)
 		p.Frontend = harness.StartFrontend(t, dir, p.File)
@@ -121,11 +122,13 @@ func TestReleasedFrozenIndexerHandsOff(t *testing.T) {
 		c := s.chain(t, dir, "frozen")
 		publishTo(want, c, "published to a new release", 10)
 		c.Announce(p.Announce)
-		harness.UntilIndexed(t, p.Indexers[1].Ingest, c.Head)
-		if a := p.Indexers[1].Assigned()[c.ID]; a.Continued.String() != frozen.ID {
-			t.Errorf("the new indexer goes on from %q, want %s", a.Continued, frozen.ID)
-		}
+		harness.UntilIndexed(t, next.Ingest, c.Head)
 		want.MustFind(t, p.Frontend, "after the handoff")
+		none := make(harness.Index)
+		for mh := range s.Found["frozen"].index(t) {
+			none[mh] = nil
+		}
+		none.MustFind(t, next.Find, "at the new indexer, which need not store the older content again")
 	})
 }
 
