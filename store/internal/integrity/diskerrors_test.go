@@ -169,6 +169,7 @@ func TestEveryReaderReportsUnreadableRows(t *testing.T) {
 		"compaction": func(s *open.Layers) {
 			storetest.Must(t, s.Rows.DeleteRange([]byte("m\xff"), []byte("m\xff\xff"), pebble.NoSync))
 			_ = s.Rows.Compact(t.Context(), []byte{0}, []byte{0xff}, false)
+			s.Rows.Metrics() // Pebble reports the error after Compact has returned, but under the lock that Metrics waits for
 		},
 	}
 	for cause, isDamage := range map[error]bool{syscall.EIO: true, syscall.EBADMSG: true, io.EOF: true, syscall.EACCES: false} {
