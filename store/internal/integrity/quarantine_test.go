@@ -62,6 +62,12 @@ func damagedStore(t *testing.T, tables int, damage func(vfs.FS) error) engine.Co
 			storetest.Must(t, s.Rows.Flush())
 		}
 		storetest.Must(t, s.Close())
+		// Otherwise a clone can have tables that compactions have deleted, and damage to those has no effect.
+		for _, name := range []string{"data/rows", "data/postings/buckets"} {
+			dir, err := disk.OpenDir(name)
+			storetest.Must(t, err)
+			storetest.Must(t, dir.Sync(), dir.Close())
+		}
 		closedStores[tables] = disk
 	}
 	cfg := storetest.Config(disk.CrashClone(vfs.CrashCloneCfg{}))
