@@ -96,13 +96,12 @@ func TestRelaxedPolicySyncsAnUnblockedPublisher(t *testing.T) {
 	s[0].eventually("the chain is current", func() bool { return s.finds("new") && !s.finds("removed") })
 }
 
-// TestRelaxedPolicyAppliesALongChain uses more rejected ads than maxCountedAtLoad, the most that the store counts at startup. All of them
-// must still be reported, and must be applied once the policy allows them.
+// TestRelaxedPolicyAppliesALongChain uses several times as many rejected ads as the store lists or changes at a time. All of them must
+// be reported after a restart, and must be applied once the policy allows them.
 func TestRelaxedPolicyAppliesALongChain(t *testing.T) {
 	if testing.Short() {
-		t.Skip("publishes more than 10,000 advertisements")
+		t.Skip("publishes thousands of advertisements")
 	}
-	// The test does not run in parallel with others, because it needs about 20 seconds of CPU time.
 	const ads = 10_100
 	dir, key, p := t.TempDir(), newKey(t), newAuthor(t)
 	start := func() *node { return startNode(t, func(c *Config) { c.DataDir, c.Key = dir, key }) }

@@ -105,7 +105,7 @@ func (s *session) resumeWalk(ctx context.Context) (worked bool, err error) {
 }
 
 // firstDueUnread returns the newest unread ad that is due, or nil. It reads only about as many as it must, because a relaxed policy makes
-// each rejected ad the start of a walk.
+// each rejected ad unread.
 func (s *session) firstDueUnread() (*store.Waiting, error) {
 	for limit := 1; ; limit = min(8*limit, maxUnread) {
 		unread, err := s.unread(limit)
@@ -140,7 +140,7 @@ func (w *walk) run(ctx context.Context) error {
 	for n := 0; ; n++ {
 		known, err := false, error(nil)
 		if w.next.Defined() && (n > 0 || w.fromHead) && !w.again { // an unread ad is loaded even if it is known
-			known, err = s.isKnown(w.next)
+			known, err = w.endsAt(w.next)
 		}
 		switch {
 		case err != nil:
@@ -173,6 +173,18 @@ func (w *walk) run(ctx context.Context) error {
 			}
 		}
 	}
+}
+
+// endsAt reports whether the walk has no need to load an ad that it arrives at.
+func (w *walk) endsAt(ad cid.Cid) (bool, error) {
+	if w.fromHead {
+		return w.s.isKnown(ad)
+	}
+	ends, err := w.s.i.reader.EndsResumedWalk(w.s.publisher, ad)
+	if errors.Is(err, store.ErrLogBusy) {
+		return true, nil // the log is being deleted
+	}
+	return ends, err
 }
 
 // pause ends a walk whose publisher has used up its quota of ads. The session still applies the ads that are within the quota. A walk
@@ -211,7 +223,7 @@ func (w *walk) load(ctx context.Context, interrupt func()) (*schema.Advertisemen
 	s.readsNewAds.Store(w.newAds > 0)
 	defer s.readsNewAds.Store(false)
 	start := time.Now()
-	ad, block, err := s.prefetcher.loadAd(ctx, w.next, s.isKnown)
+	ad, block, err := s.prefetcher.loadAd(ctx, w.next, w.endsAt)
 	if err == nil {
 		s.w.adLatency = time.Since(start)
 	}

@@ -226,6 +226,16 @@ func (t *tx) placeOf(ad cid.Cid) facts.Position {
 	return cmp.Or(a.Position, a.Link())
 }
 
+// EndsResumedWalk is like EndsWalk, for a walk that has started at a result of Unread. Such a walk passes the advertisements that are to be
+// read again, unless they wait for a retry. A relaxed policy can make that a whole chain, and a walk records it in batches.
+func (r *Reader) EndsResumedWalk(publisher peer.ID, ad cid.Cid) (ends bool, err error) {
+	err = r.view("look for an advertisement of", publisher, func(t *tx) {
+		a := t.Ad(t.id(ad))
+		ends = a.EndsWalk() && (t.QueueOf(a) != rows.Unread || a.Trouble().Attempts > 0)
+	})
+	return ends, err
+}
+
 // EndsWalk reports whether a walk has no need to read an advertisement.
 func (r *Reader) EndsWalk(publisher peer.ID, ad cid.Cid) (ends bool, err error) {
 	err = r.view("look for an advertisement of", publisher, func(t *tx) {
