@@ -97,6 +97,13 @@ func (t *Tx) StepSize() int {
 	return min(cmp.Or(t.store.s.Config.StepAds, defaultStepAds), t.store.s.Quota.StepBytes()/loggedBytes)
 }
 
+// NewPosition returns the position of a head that a walk sees now. It is above all others, including the inherited ones, even if the
+// machine's clock is decades behind.
+func (t *Tx) NewPosition() facts.Position {
+	t.clock = max(t.clock, rows.LastInheritedTime)
+	return facts.Position{Seen: t.Tick()}
+}
+
 // Tick returns a time that is later than everything in the log.
 func (t *Tx) Tick() segment.Time {
 	wall := t.backdated

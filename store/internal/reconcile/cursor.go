@@ -25,7 +25,7 @@ func (r *Reader) StopAt(publisher peer.ID, head cid.Cid) error {
 func (t *tx) stopAt(head cid.Cid) {
 	if a := t.Ad(t.id(head)); !a.EndsWalk() && a.Link().IsZero() {
 		successor := a.ID.Synthetic().Synthetic() // the first synthetic ID is that of its echo
-		at := facts.Position{Seen: t.Tick()}
+		at := t.NewPosition()
 		t.Write(facts.Entry{Op: facts.Read, Ad: successor, Previous: a.ID, PreviousCID: head, Kind: facts.Neutral, Position: at})
 	}
 	t.noteHead(head)

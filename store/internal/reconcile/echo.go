@@ -44,7 +44,7 @@ func (t *tx) findEchoes(a *factlog.Ad, ad *Advertisement) {
 func (t *tx) sendEchoes() error {
 	for publisher, ads := range t.echoes {
 		err := t.r.updateIn(t.Rows, publisher, func(other *tx) error {
-			at := facts.Position{Seen: other.Tick()}
+			at := other.NewPosition()
 			for _, ad := range ads {
 				if !other.Ad(other.id(ad.CID)).EndsWalk() { // otherwise both publishers serve it, and that chain says what follows it
 					other.echo(ad, at)
@@ -112,7 +112,7 @@ func (t *tx) mayPrecedeItems(ad *Advertisement, at facts.Position) bool {
 // is idempotent, so the caller can start over if it loses its place.
 func (r *Reader) Skim(publisher peer.ID, from facts.Position, ads []Advertisement) (next facts.Position, err error) {
 	err = r.update("skim advertisements of", publisher, func(t *tx) error {
-		next = cmp.Or(from, facts.Position{Seen: t.Tick()})
+		next = cmp.Or(from, t.NewPosition())
 		if next.Seen <= t.Head.Reset {
 			return engine.ErrConflict
 		}

@@ -113,7 +113,7 @@ func (t *tx) read(ad Advertisement, isHead bool, registry *registry) (*factlog.A
 	a := t.Ad(t.id(ad.CID))
 	at := cmp.Or(a.Link(), a.Position)
 	if at.IsZero() && isHead {
-		at.Seen = t.Tick()
+		at = t.NewPosition()
 	}
 	if at.IsZero() {
 		return nil, fmt.Errorf("no walk leads to it: %w", engine.ErrConflict)

@@ -15,8 +15,12 @@ import (
 // machine. Each old store had positions of its own, so an inherited position has the ID in the place of the time of a walk.
 type LedgerID uint64
 
-// MaxLedgerID keeps all inherited positions before the year 2006, and so below all walks.
-const MaxLedgerID LedgerID = 1<<50 - 1
+const (
+	// MaxLedgerID keeps all inherited positions before the year 2006.
+	MaxLedgerID LedgerID = 1<<50 - 1
+	// LastInheritedTime is the latest time in an inherited position. All walks have later ones.
+	LastInheritedTime = segment.Time(MaxLedgerID) + 1
+)
 
 // NewLedgerID returns a random ID for a member of a pool. If two stores had the same, a removal of one could kill newer content of the
 // other. The probability of that is 1e-15 for each pair of stores, far below that of a collision among the hashes in one large log.
@@ -35,7 +39,7 @@ func (id LedgerID) Contains(p facts.Position) bool {
 
 // LedgerOf returns the ledger of an inherited position. It returns 0 and false for any other position.
 func LedgerOf(p facts.Position) (id LedgerID, isInherited bool) {
-	if p.Seen <= 0 || p.Seen-1 > segment.Time(MaxLedgerID) {
+	if p.Seen <= 0 || p.Seen > LastInheritedTime {
 		return 0, false
 	}
 	return LedgerID(p.Seen - 1), true
