@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"time"
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
@@ -21,12 +22,14 @@ func (h *Handover) ApplyExpiries(ctx context.Context) (released []peer.ID, err e
 		}
 		role, hasRole, roleErr := h.cfg.Store.RoleState(publisher)
 		hasReturned := h.cfg.Liveness.State(publisher).Contact.After(until.Wall()) || segments[len(segments)-1].ID.Born > until
+		// After a release, the next segments would again be born before an expiry that is dated in the future. Void advances the log's clock.
+		isAhead := until.Wall().After(time.Now())
 		switch {
 		case roleErr != nil:
 			err = errors.Join(err, roleErr)
 		case hasRole && h.cfg.Liveness.Vote(role) == roleops.ExpiryDue:
 			// The content is hidden. The assigner's request to forget it also makes the indexer watch for the publisher's return.
-		case hasRole && !hasReturned:
+		case hasRole && !hasReturned && !isAhead:
 			obsolete = append(obsolete, publisher)
 		default:
 			h.cfg.Ingester.Forget(publisher)
