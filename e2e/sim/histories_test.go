@@ -48,8 +48,7 @@ var (
 	overlappingBounds = bounds{
 		skipped: map[probeResult]float64{probeUnreplicated: 0.2, probeDuringFault: 0.18, probeAfterWarning: 0.22},
 		excused: map[knownLimit]float64{
-			cutOff: 0.02, allDown: 0.01, allLost: 0.04, unwritableReplica: 0.01, sharedIdentity: 0.005,
-			unheardFrontend: 0.002, unnoticedDamage: 0.002,
+			cutOff: 0.02, allDown: 0.01, allLost: 0.04, unheardFrontend: 0.002, unnoticedDamage: 0.002,
 		},
 		remedied: map[health.Code]float64{health.PoolNodeSilent: 0.03, health.StoreRestored: 0.005, health.StoreDamaged: 0.015},
 	}

@@ -12,7 +12,7 @@ import (
 // This file checks that a pool survives the loss of a machine or a zone (property 4).
 
 // In these cases, health is too optimistic, and a failure causes 503. They excuse no wrong answer.
-// doc/reference/exceptions.md lists them.
+// doc/reference/health.md lists them.
 const (
 	// unheardFrontend means that the frontend has not reached any assigner since that assigner started. The assigners then do not know
 	// that it exists, so only its own health reflects its lookups.

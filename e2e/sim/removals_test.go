@@ -22,6 +22,7 @@ const (
 // faultState describes the faults of one machine. The zero value means that it has none.
 type faultState struct {
 	down, hung, damaged, unwritable bool
+	hasTwin                         bool // see sharesIdentity
 	cutLinks                        int
 }
 
@@ -64,6 +65,7 @@ func (m *machine) currentFaults() faultState {
 	}
 	disk := m.proc.disk.State()
 	state := faultState{hung: m.hung, damaged: m.damaged, unwritable: disk != simdisk.Healthy && disk != simdisk.NearlyFull}
+	state.hasTwin = m.sharesIdentity()
 	countCut := func(other netip.Addr) {
 		if m.w.net.IsCut(simnet.Link{From: m.addr, To: other}) || m.w.net.IsCut(simnet.Link{From: other, To: m.addr}) {
 			state.cutLinks++

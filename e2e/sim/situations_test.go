@@ -19,10 +19,6 @@ const (
 	allDown knownLimit = "all-down"
 	// allLost means that the disks of all indexers with the change were destroyed, or replaced with older ones.
 	allLost knownLimit = "all-lost"
-	// unwritableReplica means that lookups need an indexer whose disk cannot store a removal.
-	unwritableReplica knownLimit = "unwritable-replica"
-	// sharedIdentity means that an operator runs two indexers with one identity.
-	sharedIdentity knownLimit = "shared-identity"
 )
 
 const (
@@ -50,7 +46,7 @@ func (w *world) explainMiss(f *machine, r *record, sent time.Time) knownLimit {
 	case r.excused:
 		return allLost
 	case len(witnesses) > 0 && !slices.ContainsFunc(witnesses, hasOwnIdentity) && len(w.holders(r)) == 0:
-		return sharedIdentity
+		return allLost // to the pool, the twin that still runs is the same indexer with an older disk
 	}
 	return f.explainIgnorance(r.added, sent)
 }
@@ -94,10 +90,8 @@ func (w *world) noteStaleCause(f *machine, r *record, sent time.Time) {
 	for _, m := range w.holders(r) {
 		switch {
 		case situation != "" || !f.reaches(m):
-		case m.sharesIdentity():
-			situation = sharedIdentity
 		case f.dependsOn(m, r):
-			situation = m.explainLag(r.removal)
+			situation = m.explainLag(f, r.removal)
 		}
 	}
 	if situation == "" {
@@ -109,8 +103,9 @@ func (w *world) noteStaleCause(f *machine, r *record, sent time.Time) {
 	r.staleCauses[f] = staleCause{situation, time.Now()}
 }
 
-// explainLag returns the situation that keeps a running indexer from applying a removal, or "". Only owners can tell it of the removal.
-func (m *machine) explainLag(removal *ad) knownLimit {
+// explainLag returns the situation that keeps a running indexer from applying a removal, and the frontend f from noticing that, or "". Only
+// owners can tell them of the removal.
+func (m *machine) explainLag(f *machine, removal *ad) knownLimit {
 	informed := slices.DeleteFunc(m.w.members(), func(other *machine) bool {
 		if !other.responds() || !other.hasOpenStore() {
 			return true
@@ -119,15 +114,15 @@ func (m *machine) explainLag(removal *ad) knownLimit {
 		return !isOwner || !other.hasApplied(removal) && !other.canFetch(removal)
 	})
 	isConnected := func(owner *machine) bool {
-		return owner == m || m.hasReachedFor(owner, polledWithin) && owner.isSound()
+		canFollow := m.isWritable() && !m.hasDamagedFile() && !m.sharesIdentity() && !(m.unlisted && m.w.shape.poolFile)
+		return canFollow && (owner == m || m.hasReachedFor(owner, polledWithin) && owner.isSound())
+	}
+	isSeenAhead := func(owner *machine) bool {
+		return owner.hasApplied(removal) && owner.isSound() && f.hasReachedFor(owner, polledWithin)
 	}
 	hasLostDisk := func(x witness) bool { return !x.machine.diskLostAfter(x.since).IsZero() }
 	switch {
-	case !m.isWritable() || m.hasDamagedFile():
-		return unwritableReplica
-	case m.unlisted && m.w.shape.poolFile:
-		return cutOff
-	case slices.ContainsFunc(informed, isConnected):
+	case slices.ContainsFunc(informed, isConnected), slices.ContainsFunc(informed, isSeenAhead):
 		return ""
 	case len(informed) > 0:
 		return cutOff
@@ -153,15 +148,13 @@ func (m *machine) canFetch(a *ad) bool {
 }
 
 // dependsOn reports whether the frontend cannot do without an indexer that still has a removed record. It can if the indexers that it
-// reaches, and that have applied the removal, have all of the stale indexer's other content of that publisher. Results do not name
-// their publisher, so if that is not the record's provider, they must have its content of all publishers.
+// reaches, and that have applied the removal, have all of the stale indexer's other content of that publisher.
 func (f *machine) dependsOn(stale *machine, removed *record) bool {
 	current := slices.DeleteFunc(f.w.members(), func(m *machine) bool {
 		return !f.hasReachedFor(m, polledWithin) || !m.isSound() || !m.isWritable() || !m.hasApplied(removed.removal)
 	})
 	others := slices.DeleteFunc(slices.Clone(f.w.records), func(r *record) bool {
-		isUnrelated := r.publisher != removed.publisher && removed.provider() == removed.publisher
-		return isUnrelated || r.removal != nil || !stale.has(r)
+		return r.publisher != removed.publisher || r.removal != nil || !stale.has(r)
 	})
 	if len(others) == 0 { // only an indexer that had the record shows that there is no other content
 		return !slices.ContainsFunc(current, func(m *machine) bool { return slices.Contains(removed.removedFrom, m) })

@@ -87,8 +87,8 @@ func (f *Finder) selectBatch(
 		for _, r := range b.Results {
 			n := index[string(r.Multihash)]
 			for _, result := range r.ProviderResults {
-				if replacement := replacementFor(rt.Coverage, asked[i].Name, &result); replacement != nil {
-					suspects[n] = append(suspects[n], suspect{asked[i].Name, result, replacement})
+				if replica := distrustedSource(rt.Coverage, asked[i].Name, &result); replica != nil {
+					suspects[n] = append(suspects[n], suspect{asked[i].Name, result, replica})
 				} else {
 					found[n] = append(found[n], result)
 				}

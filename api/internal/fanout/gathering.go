@@ -294,11 +294,11 @@ func (g *gathering) recordResult(i int, r find.ProviderResult) {
 
 // withhold keeps a result of backend i back if it is suspect, and reports whether it has.
 func (g *gathering) withhold(i int, r find.ProviderResult) bool {
-	replacement := replacementFor(g.router.Coverage, g.backends[i].Name, &r)
-	if replacement == nil || len(g.suspects) == selection.MaxLimit {
+	replica := distrustedSource(g.router.Coverage, g.backends[i].Name, &r)
+	if replica == nil || len(g.suspects) == selection.MaxLimit {
 		return false
 	}
-	g.suspects = append(g.suspects, suspect{g.backends[i].Name, r, replacement})
+	g.suspects = append(g.suspects, suspect{g.backends[i].Name, r, replica})
 	return true
 }
 

@@ -5,33 +5,37 @@ import (
 
 	"github.com/signpost-index/signpost/api/find"
 	"github.com/signpost-index/signpost/api/internal/fanout/internal/tracker"
+	"github.com/signpost-index/signpost/internal/content/segment"
 	"github.com/signpost-index/signpost/internal/content/selection"
 )
 
-// Lookups may need a stale backend for other publishers (see package tracker). A result of a stale replica is suspect if current replicas
-// have stored that content too. It is dropped: a current replica returns the same record, unless that has been removed.
+// Lookups may need a stale backend for other publishers (see package tracker). The results of its distrusted replicas are suspect, and are
+// dropped: a current replica that has the same record returns it, unless it has been removed.
 //
-// Results name only their provider, so this works only for a provider that is its own publisher. For the same reason, a record that no
-// other backend returns may be from another publisher. It may also be newer than the stale backend's report. That backend then counts as
-// unresponsive, so that "not found" stays true.
+// A record that no other backend returns may also be newer than the stale backend's report, or have no other replica. That backend then
+// counts as unresponsive, so that "not found" stays true.
 
-// suspect is a result of a stale replica that has a replacement.
+// suspect is a result of a distrusted replica.
 type suspect struct {
-	backend     string
-	result      find.ProviderResult
-	replacement *tracker.Replacement
+	backend string
+	result  find.ProviderResult
+	replica *tracker.Distrusted
 }
 
-// replacementFor returns the replacement that makes a backend's result suspect, or nil.
-func replacementFor(c *tracker.Coverage, backend string, result *find.ProviderResult) *tracker.Replacement {
-	if result.Provider == nil {
+// distrustedSource returns the replica that a backend's result is from if that is distrusted, and otherwise nil. A result without a
+// position is attributed to its provider's own log.
+func distrustedSource(c *tracker.Coverage, backend string, result *find.ProviderResult) *tracker.Distrusted {
+	switch {
+	case len(c.Stale()) == 0 || result.Provider == nil:
 		return nil
+	case result.Position.Height == 0:
+		return c.Distrusted(backend, segment.LogOf(result.Provider.ID))
 	}
-	return c.ReplacementFor(backend, result.Provider.ID)
+	return c.Distrusted(backend, segment.LogOfChain(result.Position.Chain))
 }
 
 // resolveSuspects decides about the suspect results of one key, given the other results and the backends whose requests have failed.
-// It returns the results that must be used after all, because their replacement has failed, and the backends that count as unresponsive.
+// It returns the results that must be used after all, because the current replicas have failed, and the backends that count as unresponsive.
 // A truncated answer does not claim to have all records, so a dropped one does not make it partial. Neither does a record that q
 // excludes or considers a duplicate. Only the backends with many records apply q, so the others can return more.
 func resolveSuspects(
@@ -54,7 +58,7 @@ func resolveSuspects(
 	}
 	for _, s := range suspects {
 		switch {
-		case len(failed) > 0 && !s.replacement.CoversWithout(failed):
+		case len(failed) > 0 && s.replica.IsNeededWithout(failed):
 			needed = append(needed, s.result)
 		case truncated && len(trusted) > 0:
 		case !q.Wants(s.result.Item()):

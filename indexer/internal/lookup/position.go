@@ -4,6 +4,7 @@ import (
 	"crypto/sha256"
 
 	"github.com/signpost-index/signpost/api/find"
+	"github.com/signpost-index/signpost/internal/content/segment"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -11,7 +12,7 @@ import (
 // times of indexers that read a chain independently are not comparable, so their results name different chains.
 
 // logsID identifies the indexers that share their logs.
-type logsID [16]byte
+type logsID [8]byte
 
 func logsIDOf(name string) logsID {
 	sum := sha256.Sum256([]byte(name))
@@ -23,11 +24,7 @@ func (id logsID) positionOf(v *store.Value) find.Position {
 	if v.Relayed {
 		return find.Position{}
 	}
-	// A peer ID ends with a public key or its hash, so its last bytes identify it.
-	for i, b := range []byte(v.Publisher[max(len(v.Publisher)-len(id), 0):]) {
-		id[i] ^= b
-	}
-	return find.Position{Chain: id, Height: uint64(v.Pos)}
+	return find.Position{Chain: segment.LogOf(v.Publisher).Chain(id), Height: uint64(v.Pos)}
 }
 
 // extendedPosition returns the position of an extended provider's result, given that of the record. Two entries determine such a result:

@@ -71,6 +71,18 @@ func (r Report) Awaits(name Name) bool {
 	return name.Segment.Born > r.Forgotten && r.Segments[name.Segment].Applied < name.N
 }
 
+// MayHaveKilledItems reports whether the member may have items that an owner's log has killed. The result is exact for the segments that
+// the member has in full.
+func (r Report) MayHaveKilledItems(owner Report) bool {
+	for id, own := range r.Segments {
+		log := owner.Segments[id]
+		if own.Items > 0 && own.Applied <= log.Applied && (own.Items > log.LiveItems || own.Have < log.Live) {
+			return true
+		}
+	}
+	return false
+}
+
 // HasItems reports whether the member may have any item.
 func (r Report) HasItems() bool {
 	for _, h := range r.Segments {

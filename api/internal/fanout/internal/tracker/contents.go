@@ -21,8 +21,8 @@ type contents struct {
 	frozen, replicated map[string][]holdings.Replica
 	// lags lists the replicas that have applied less of a log than others. See stale.go.
 	lags map[replicaKey]lag
-	// replacements lists, for each stale replica, the other backends that have its content.
-	replacements map[replicaKey]*Replacement
+	// distrusted lists the stale replicas whose results lookups drop.
+	distrusted map[replicaKey]*Distrusted
 	// hidesLive is true if one backend hides the content of a publisher that another can reach.
 	hidesLive bool
 
@@ -84,7 +84,7 @@ func newContents(reports []Holdings, n int, before *contents, now time.Time) *co
 		earlierLags = before.lags
 	}
 	c.lags = findLags(all, earlierLags, now)
-	c.replacements = findReplacements(all, c.lags, c.supply)
+	c.distrusted = findDistrusted(all, c.lags, c.supply)
 	return c
 }
 

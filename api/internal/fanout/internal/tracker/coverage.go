@@ -58,6 +58,8 @@ type Coverage struct {
 	unreported []string
 	// stale lists the backends that may return removed content, including the unwritable ones; see stale.go.
 	stale []string
+	// distrusted lists their replicas whose results lookups drop.
+	distrusted map[logKey]*Distrusted
 	// disturbed is when a backend was last away or left the pool, and resized when the number of backends last changed.
 	disturbed, resized time.Time
 	// reporters lists the backends whose reports are recent.
@@ -196,9 +198,10 @@ func (c *Coverage) HasMoved(backend string) bool { return c.moved[backend] }
 // IsReplicated reports whether any backend belongs to a pool with several replicas.
 func (c *Coverage) IsReplicated() bool { return len(c.replicated) > 0 }
 
-// Differs reports whether the backends' roles, or the set of stale backends, have changed since an earlier Coverage.
+// Differs reports whether the backends' roles, or the sets of stale backends and replicas, have changed since an earlier Coverage.
 func (c *Coverage) Differs(before *Coverage) bool {
-	return !maps.Equal(before.versions, c.versions) || !slices.Equal(before.stale, c.stale)
+	sameReplicas := maps.EqualFunc(before.distrusted, c.distrusted, func(_, _ *Distrusted) bool { return true })
+	return !maps.Equal(before.versions, c.versions) || !slices.Equal(before.stale, c.stale) || !sameReplicas
 }
 
 // CountSpare returns the number of backends whose failure alone would not make answers incomplete.

@@ -15,29 +15,34 @@ type holding struct {
 	holdings.Replica
 }
 
-// Replacement is a stale replica, and the current replicas of the same publisher, which together have all of its reported content.
-type Replacement struct {
-	stale   holdings.Replica
-	current []holding
+// Distrusted is a stale replica whose results lookups drop, because it may have killed items, or because the current replicas together
+// have all of its reported content.
+type Distrusted struct {
+	stale          holdings.Replica
+	current        []holding
+	hasKilledItems bool
 }
 
-// CoversWithout reports whether the current replicas have the content of the stale one, even without the named backends.
-func (r *Replacement) CoversWithout(absent []string) bool {
+// IsNeededWithout reports whether lookups must use the replica's results after all, if the named backends do not respond.
+func (r *Distrusted) IsNeededWithout(absent []string) bool {
+	if r.hasKilledItems {
+		return false
+	}
 	var others []holdings.Replica
 	for _, h := range r.current {
 		if !slices.Contains(absent, h.backend) {
 			others = append(others, h.Replica)
 		}
 	}
-	return len(others) > 0 && holdings.Compare(others, r.stale, holdings.ReportedContent, 1).Enough()
+	return len(others) == 0 || !holdings.Compare(others, r.stale, holdings.ReportedContent, 1).Enough()
 }
 
-// findReplacements returns the replacement of each stale replica that has one.
-func findReplacements(all []Holdings, lags map[replicaKey]lag, supply map[peer.ID][]holding) map[replicaKey]*Replacement {
+// findDistrusted returns the stale replicas whose results lookups drop.
+func findDistrusted(all []Holdings, lags map[replicaKey]lag, supply map[peer.ID][]holding) map[replicaKey]*Distrusted {
 	if len(lags) == 0 {
 		return nil
 	}
-	replacements := make(map[replicaKey]*Replacement)
+	distrusted := make(map[replicaKey]*Distrusted)
 	for _, h := range all {
 		for _, needed := range h.baseline().content() {
 			key := replicaKey{h.Backend, needed.Publisher}
@@ -52,7 +57,8 @@ func findReplacements(all []Holdings, lags map[replicaKey]lag, supply map[peer.I
 					latest = own.CoveredPublisher
 				}
 			}
-			r := &Replacement{stale: needed}
+			overdue := lags[key].targets[0].report
+			r := &Distrusted{stale: needed, hasKilledItems: latest.Log != nil && latest.Log.MayHaveKilledItems(overdue.Log.Report)}
 			for _, other := range supply[needed.Publisher] {
 				// Two replicas can each miss removals that the other has. Each then counts as current for the other.
 				isCurrent := !lags[replicaKey{other.backend, needed.Publisher}].stale ||
@@ -62,10 +68,10 @@ func findReplacements(all []Holdings, lags map[replicaKey]lag, supply map[peer.I
 					r.current = append(r.current, other)
 				}
 			}
-			if r.CoversWithout(nil) {
-				replacements[key] = r
+			if !r.IsNeededWithout(nil) {
+				distrusted[key] = r
 			}
 		}
 	}
-	return replacements
+	return distrusted
 }

@@ -116,7 +116,7 @@ func newCoverage(all []Holdings, before *Coverage, now time.Time) *Coverage {
 		}
 		c.shards[n] = shard
 	}
-	c.stale = c.findStale()
+	c.stale, c.distrusted = c.findStale(), c.collectDistrusted()
 	return c
 }
 

@@ -26,16 +26,29 @@ func (c *Coverage) DispensableStale(failing []string, poolSize int, now time.Tim
 	return dispensable
 }
 
-// ReplacementFor returns the replacement of a backend's replica, or nil unless that is stale and has one.
-func (c *Coverage) ReplacementFor(backend string, publisher peer.ID) *Replacement {
-	if len(c.stale) == 0 {
-		return nil
+// logKey is like replicaKey, for the name that a result has for its publisher.
+type logKey struct {
+	backend string
+	log     segment.Log
+}
+
+// Distrusted returns a backend's replica of a log if lookups drop its results, and otherwise nil.
+func (c *Coverage) Distrusted(backend string, log segment.Log) *Distrusted {
+	return c.distrusted[logKey{backend, log}]
+}
+
+// collectDistrusted returns the distrusted replicas of all shards.
+func (c *Coverage) collectDistrusted() map[logKey]*Distrusted {
+	all := make(map[logKey]*Distrusted)
+	for _, shard := range c.shards {
+		if shard == nil {
+			continue
+		}
+		for key, replica := range shard.distrusted {
+			all[logKey{key.backend, segment.LogOf(key.publisher)}] = replica
+		}
 	}
-	shard := c.shards[shardOf(publisher)]
-	if shard == nil {
-		return nil
-	}
-	return shard.replacements[replicaKey{backend, publisher}]
+	return all
 }
 
 // Awaits reports whether a writable backend keeps the publisher, and is not known to have applied the given entry of its log.

@@ -15,11 +15,11 @@ import (
 //  1. A replica is stale if it has still not applied the entries that an owner had holdings.StaleAfter ago.
 //  2. Lookups leave out a backend that has a stale replica, cannot write, or has returned with a lag, if the others have all of its
 //     content. The last case keeps a planned restart from showing removed content at all.
-//  3. If lookups need the backend, they drop each result of a stale replica whose content current replicas have stored; see
-//     Replacement.
+//  3. If lookups need the backend, they drop the results of a stale replica if current replicas have its content, or if it may have
+//     items that the owner had killed; see Distrusted. In the second case, its live content can be unavailable until it catches up.
 //
 // The pool waits for longer than that before it reports a removal without a working indexer (see Awaits), so a replica that is merely
-// slow returns removed content only if these rules do not apply to it.
+// slow never returns content whose removal has been reported.
 
 // replicaKey identifies what one backend stores of one publisher.
 type replicaKey struct {

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/signpost-index/signpost/internal/content/segment"
 	"github.com/signpost-index/signpost/internal/replicas/holdings"
 )
 
@@ -104,8 +105,8 @@ func TestStaleReplicaIsReplacedByAStaleOneThatHasItsContent(t *testing.T) {
 		c = newCoverage([]Holdings{a, b}, c, now)
 	}
 	for backend, want := range map[string]bool{"a": false, "b": true} {
-		if got := c.ReplacementFor(backend, "p") != nil; got != want {
-			t.Errorf("%s has a replacement: got %v, want %v", backend, got, want)
+		if got := c.Distrusted(backend, segment.LogOf("p")) != nil; got != want {
+			t.Errorf("%s is distrusted: got %v, want %v", backend, got, want)
 		}
 	}
 }
@@ -125,7 +126,7 @@ func TestEqualStaleReplicasDoNotReplaceEachOther(t *testing.T) {
 	if got := c.Stale(); len(got) != 2 {
 		t.Fatalf("got the stale backends %v, want a and b", got)
 	}
-	if c.ReplacementFor("a", "p") != nil {
-		t.Error("a has a replacement, want none")
+	if c.Distrusted("a", segment.LogOf("p")) != nil {
+		t.Error("a is distrusted, want its results to be used")
 	}
 }
