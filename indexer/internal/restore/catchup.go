@@ -58,6 +58,9 @@ func (r *Tracker) awaitsSuccessor(a store.Assignment) bool {
 func (r *Tracker) compareWithOwners(ctx context.Context, waiting []peer.ID) {
 	var followed []peer.ID
 	complete := make(map[peer.ID]store.AdRef)
+	if earlier := r.complete.Load(); earlier != nil {
+		maps.Copy(complete, *earlier) // the publishers that have caught up would otherwise be waiting again
+	}
 	for _, id := range waiting {
 		role, _ := r.cfg.Store.Assignment(id)
 		reading := r.cfg.Store.Reader.Reading(id)
