@@ -213,6 +213,17 @@ func TestMemberInheritsOnlyPlausibleSilence(t *testing.T) {
 	}
 }
 
+// A new holder first takes the silence of an owner, which can be shorter than that of the source of its copy.
+func TestNewMemberInheritsTheLongestSilence(t *testing.T) {
+	t.Parallel()
+	w, dead := openMember(t, hourly)
+	w.tracker.Assigned(dead, time.Minute)
+	w.tracker.Inherit(dead, 100*time.Hour)
+	if !w.tracker.IsInactive(dead) {
+		t.Errorf("the state is %+v, want the publisher hidden, as it is at the source", w.state(dead))
+	}
+}
+
 // The repair of damaged rows can leave a publisher in the store without a state. The indexer then copies the content from other members.
 func TestIndexerWithoutStateInheritsAllSilence(t *testing.T) {
 	t.Parallel()

@@ -299,7 +299,7 @@ func (t *Tracker) Assigned(id peer.ID, silent time.Duration) {
 	before := e.st.Phase
 	e.st.Phase, e.st.Contact, e.st.Silent = store.PhaseActive, now, silent
 	e.unconfirmed, e.leftover, e.notBefore = 0, false, time.Time{}
-	e.contactAssumed = silent == 0
+	e.contactAssumed = true
 	if silent > 0 {
 		e.st.Contact, e.st.Tried = now.Add(-silent), now
 	}
