@@ -138,6 +138,9 @@ func (m *machine) serveOnce(ctx, signaled context.Context, p *process, flags ser
 	defer public.Close()
 	defer poolPort.Close()
 	isSet := func(flag string) bool {
+		if flag == "any-publisher" && flags.settings.AnyPublisher { // a restored machine has only this flag
+			return true
+		}
 		return flags.settings.Replication > 0 && slices.Contains([]string{"replication", "grace", "allow-private", "any-publisher"}, flag)
 	}
 	member, err := membership.Open(signaled, membership.Config{
