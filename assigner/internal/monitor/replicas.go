@@ -72,7 +72,7 @@ func countReplicas(members []pool.Seen, replication int, requests intents.Reques
 			}
 			r.hasContent = r.hasContent || role.Mark != "" || role.Log != nil && role.Log.HasItems()
 			r.unexpired = r.unexpired || !pool.HasExpired(role)
-			r.logs.add(m.ID(), role.Log, m.Missing && !m.Resting)
+			r.logs.add(m.ID(), role, m.Missing && !m.Resting)
 			if m.Missing && !m.Resting {
 				continue
 			}
@@ -103,13 +103,17 @@ type logReplicas struct {
 	kept     []segment.Report
 	absent   map[peer.ID]segment.Report
 	replaced []peer.ID
+	// isFetching is true if a log lists additions that the publisher has not failed to serve.
+	isFetching bool
 }
 
-func (r *logReplicas) add(member peer.ID, log *admin.Log, isAbsent bool) {
+func (r *logReplicas) add(member peer.ID, role *admin.PublisherRole, isAbsent bool) {
+	log := role.Log
 	switch {
 	case log == nil:
 	case !isAbsent:
 		r.kept, r.replaced = append(r.kept, log.Report), append(r.replaced, log.Replaces...)
+		r.isFetching = r.isFetching || role.Pending > len(log.Remains.Failing)
 	case r.absent == nil:
 		r.absent = map[peer.ID]segment.Report{member: log.Report}
 	default:
@@ -121,6 +125,10 @@ func (r *logReplicas) add(member peer.ID, log *admin.Log, isAbsent bool) {
 func (r *logReplicas) count(limit int) int {
 	for _, member := range r.replaced {
 		delete(r.absent, member)
+	}
+	if len(r.absent) == 0 && !r.isFetching {
+		// No further machine could restore a lost item that its publisher does not serve. Like any gap, it costs no redundancy.
+		return placement.Redundancy(placement.WithoutLostItems(r.kept), nil, limit)
 	}
 	return placement.Redundancy(r.kept, slices.Collect(maps.Values(r.absent)), limit)
 }

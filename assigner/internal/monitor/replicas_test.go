@@ -41,17 +41,21 @@ func TestShortfalls(t *testing.T) {
 		requests intents.Requests
 		want     shortfall // the expected replica counts of publisher "p"; zero if it has enough replicas
 	}{
-		"healthy":             {members: []pool.Seen{owner(), owner()}},
-		"lagging":             {members: []pool.Seen{owner(), owner(lagging)}},
-		"planned restart":     {members: []pool.Seen{owner(), owner(frozen, down, restarting)}},
-		"not read yet":        {members: []pool.Seen{owner(), {Awaited: true}}},
-		"moved":               {members: []pool.Seen{owner(), owner(frozen, with(admin.RoleHolder, "+-")), successor}},
-		"pinned to one":       {members: []pool.Seen{owner(preset)}},
-		"one replica wanted":  {members: []pool.Seen{owner()}, requests: oneReplica},
-		"down":                {members: []pool.Seen{owner(), owner(down)}, want: shortfall{wanted: 2, owners: 1, stored: 1}},
-		"frozen":              {members: []pool.Seen{owner(), owner(frozen)}, want: shortfall{wanted: 2, owners: 1, stored: 2}},
-		"two of three frozen": {members: []pool.Seen{stopped, stopped, successor}, want: shortfall{wanted: 2, owners: 1, stored: 1}},
-		"needs a copy":        {members: []pool.Seen{owner(), successor}, want: oneStored},
+		"healthy":              {members: []pool.Seen{owner(), owner()}},
+		"lagging":              {members: []pool.Seen{owner(), owner(lagging)}},
+		"planned restart":      {members: []pool.Seen{owner(), owner(frozen, down, restarting)}},
+		"not read yet":         {members: []pool.Seen{owner(), {Awaited: true}}},
+		"moved":                {members: []pool.Seen{owner(), owner(frozen, with(admin.RoleHolder, "+-")), successor}},
+		"pinned to one":        {members: []pool.Seen{owner(preset)}},
+		"one replica wanted":   {members: []pool.Seen{owner()}, requests: oneReplica},
+		"down":                 {members: []pool.Seen{owner(), owner(down)}, want: shortfall{wanted: 2, owners: 1, stored: 1}},
+		"frozen":               {members: []pool.Seen{owner(), owner(frozen)}, want: shortfall{wanted: 2, owners: 1, stored: 2}},
+		"two of three frozen":  {members: []pool.Seen{stopped, stopped, successor}, want: shortfall{wanted: 2, owners: 1, stored: 1}},
+		"lost, and not served": {members: []pool.Seen{successor, successor}},
+		"lost, and being fetched again": {
+			members: []pool.Seen{successor, owner(with(admin.RoleOwner, "-+"), lagging)}, want: shortfall{wanted: 2, owners: 2},
+		},
+		"needs a copy": {members: []pool.Seen{owner(), successor}, want: oneStored},
 	} {
 		if got := shortfalls(tc.members, 2, tc.requests)["p"]; got != tc.want {
 			t.Errorf("%s: got %+v, want %+v", name, got, tc.want)

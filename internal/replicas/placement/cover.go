@@ -106,3 +106,30 @@ func Without(r segment.Report, beyond segment.Lengths) segment.Report {
 	}
 	return r
 }
+
+// WithoutLostItems returns reports that list only the items that one of their members has.
+func WithoutLostItems(reports []segment.Report) []segment.Report {
+	var available segment.Lengths // only of the segments that have lost items
+	for _, r := range reports {
+		for id, h := range r.Segments {
+			if h.Have >= h.Live {
+				continue
+			}
+			var have uint32
+			for _, other := range reports {
+				have = max(have, other.Segments[id].Have)
+			}
+			if have < h.Live {
+				if available == nil {
+					available = make(segment.Lengths)
+				}
+				available[id] = have
+			}
+		}
+	}
+	result := make([]segment.Report, len(reports))
+	for i, r := range reports {
+		result[i] = Without(r, available)
+	}
+	return result
+}

@@ -32,6 +32,8 @@ type machine struct {
 
 // openMachine opens a store without background tasks, so that a test decides when each step of their work happens.
 func openMachine(t *testing.T, fs *vfs.MemFS, tuning engine.Tuning) *machine {
+	// The clock of testing/synctest starts before rows.LastInheritedTime, where the wall clock would not order the entries.
+	time.Sleep(time.Until(rows.LastInheritedTime.Wall().Add(time.Hour)))
 	breakable, broken := storetest.Breakable(fs)
 	cfg := storetest.Config(breakable)
 	cfg.StepAds, cfg.SegmentBytes = tuning.StepAds, tuning.SegmentBytes

@@ -128,6 +128,7 @@ func (r *Reader) Replace(ctx context.Context, publisher peer.ID, available segme
 				}
 				switch newest := a.Items[len(a.Items)-1]; {
 				case newest.Name != e.Name || newest.Record != 0:
+				case a.Waiver != nil && a.Waiver.Time > newest.Time: // an earlier attempt to store it again has been given up
 				case !e.Migrated:
 					a.Replace()
 				case !a.IsLost(): // only the chain can tell which additions it had

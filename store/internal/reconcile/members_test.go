@@ -228,3 +228,25 @@ func TestOwnerDiscardsWhatIsRemovedDuringACopy(t *testing.T) {
 		target.checkPostings(c)
 	})
 }
+
+// TestLostItemStaysGivenUp loses the only replica of an item whose publisher no longer serves it. Once the addition has been rejected, a
+// later census must not make the reader fetch it again.
+func TestLostItemStaysGivenUp(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p, c := newQuietPool(t, 1, 2)
+		lost, owner := p.nodes[0], p.nodes[1]
+		a := c.publish(facts.Addition, "lost")
+		lost.settle(c)
+		lost.must(lost.s.Sync(), owner.Logs.Own(c.publisher))
+		entries, err := lost.Logs.EntriesBeyond(c.publisher, nil, 100)
+		lost.must(err)
+		_, err = owner.Follow(c.publisher, nil, entries, nil)
+		owner.must(err, owner.Replace(t.Context(), c.publisher, nil))
+
+		_, err = owner.Reject(c.publisher, a.CID, "skipped")
+		owner.must(err, owner.Replace(t.Context(), c.publisher, nil))
+		if work := owner.Work(c.publisher); work.Unread+work.Unstored != 0 {
+			t.Errorf("got the work %+v, want nothing to fetch", work)
+		}
+	})
+}

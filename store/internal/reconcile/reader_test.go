@@ -15,6 +15,7 @@ import (
 	"github.com/signpost-index/signpost/store/internal/factlog"
 	"github.com/signpost-index/signpost/store/internal/reconcile"
 	"github.com/signpost-index/signpost/store/internal/records"
+	"github.com/signpost-index/signpost/store/internal/rows"
 	"github.com/signpost-index/signpost/store/internal/storetest"
 )
 
@@ -255,5 +256,20 @@ func TestStatusIsSettledOnlyWhenDurable(t *testing.T) {
 			t.Errorf("got %+v, %v, want it applied, and settled: %t", status, err, want)
 		}
 		m.must(m.s.Sync())
+	}
+}
+
+// A machine without a battery for its clock can start in 1970. Its positions must not look like those of migrated content.
+func TestPositionsAreNotInheritedWithAnEarlyClock(t *testing.T) {
+	m, c := openMachine(t, vfs.NewCrashableMem(), engine.Tuning{}), newChain(0)
+	m.Logs.Now = func() time.Time { return time.Unix(60, 0) }
+	c.publish(facts.Addition, "a")
+	m.settle(c)
+	m.must(m.s.Sync())
+	entries, err := m.Logs.EntriesBeyond(c.publisher, nil, 100)
+	m.must(err)
+	read := entries[slices.IndexFunc(entries, func(e facts.Entry) bool { return e.Op == facts.Read })]
+	if ledger, isInherited := rows.LedgerOf(read.Position); isInherited {
+		t.Errorf("the position %v is in the ledger %d, want that of a walk", read.Position, ledger)
 	}
 }

@@ -34,7 +34,7 @@ type Status struct {
 func (t *tx) outcomeOf(a *factlog.Ad) (facts.Outcome, string) {
 	isSuperseded := a.Kind == facts.Addition && t.IsSuperseded(a)
 	switch {
-	case len(a.Items) > 0 && !isSuperseded && localItem(a) == 0 && t.QueueOf(a) == rows.Unstored:
+	case len(a.Items) > 0 && !isSuperseded && localItem(a) == 0 && (t.QueueOf(a) == rows.Unstored || a.Replacing() && !a.IsLost()):
 		return facts.Pending, "" // its item is lost
 	case len(a.Items) > 0 && !isSuperseded:
 		return facts.Applied, ""
