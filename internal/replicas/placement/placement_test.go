@@ -50,6 +50,8 @@ func member(words string) placement.Member {
 			m.Room, m.IsPaused = 0, true
 		case "tight":
 			m.Room = 150
+		case "small":
+			m.Room = 80
 		default:
 			panic("unknown word " + word)
 		}
@@ -104,6 +106,8 @@ func TestPlan(t *testing.T) {
 		{"surplus", "a older, b owner older, c owner older", "a drops older"},
 		{"surplus stays while a keeper is down", "a older, b owner older down, c owner older", ""},
 		{"a partial replica is completed", "a owner older, b half, c owner", "b copies older a"},
+		{"an empty member uses its margin once", "a owner older newer, b owner small", "b copies older a, unplaced 100"},
+		{"any other keeps its margin", "a owner older newer, b owner older small", "unplaced 100"},
 		{"room is used once", "a owner older newer, b owner tight", "b copies older a, unplaced 100"},
 		{
 			"one scan serves all segments", "a newer full, b older newer draining full, c owner",

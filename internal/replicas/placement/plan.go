@@ -91,20 +91,28 @@ type planner struct {
 	// hadRoom has the members that accepted content before the first step. They keep the copies that they have started. The steps count
 	// the loaded part of such a copy a second time, so Member.Room would end it just before it is complete.
 	hadRoom map[*Member]bool
+	// isEmpty has the members that have next to no items, and get none from the steps so far.
+	isEmpty map[*Member]bool
 }
 
-// index sets reporting, staying and hadRoom.
+// index sets reporting, staying, hadRoom and isEmpty.
 func (pl *planner) index(publishers int) {
 	pl.reporting = make(map[peer.ID][]*Member, publishers)
 	pl.hadRoom = make(map[*Member]bool, len(pl.Members))
+	pl.isEmpty = make(map[*Member]bool, len(pl.Members))
 	for i := range pl.Members {
 		pl.hadRoom[&pl.Members[i]] = pl.Members[i].accepts(0)
 		if !pl.Members[i].IsDraining {
 			pl.staying = append(pl.staying, &pl.Members[i])
 		}
-		for publisher := range pl.Members[i].Reports {
+		used, negligible := uint64(0), pl.Members[i].Room/64
+		for publisher, report := range pl.Members[i].Reports {
 			pl.reporting[publisher] = append(pl.reporting[publisher], &pl.Members[i])
+			if used <= negligible {
+				used += report.Bytes()
+			}
 		}
+		pl.isEmpty[&pl.Members[i]] = used <= negligible
 	}
 }
 
@@ -127,6 +135,19 @@ func (pl *planner) add(m *Member, step Step) {
 	step.Member = m.ID
 	pl.plan.Steps = append(pl.plan.Steps, step)
 	m.Room -= min(step.Bytes, m.Room)
+	if step.Verb == Copy {
+		pl.isEmpty[m] = false
+	}
+}
+
+// fits reports whether a member has room for a segment or a log of the given size. Member.Room leaves a margin of a quarter for the rows
+// of many small segments. An empty member may use that margin, because something indivisible that has filled one machine could otherwise
+// never move to another of the same size.
+func (pl *planner) fits(m *Member, bytes uint64) bool {
+	if pl.isEmpty[m] {
+		bytes -= bytes / 4
+	}
+	return m.accepts(bytes)
 }
 
 // choose returns a quorum of the candidates, which are sorted by preference. inPlace reports whether a member needs no step to be in it.

@@ -54,7 +54,7 @@ func holdingOf(s rows.Segment) segment.Holding {
 		Items:      s.Local.N,
 		LiveItems:  s.Live.N,
 		Bytes:      uint64(s.Local.N)*itemBytes + s.Multihashes*postingBytes,
-		LogBytes:   uint64(s.Length) * entryBytes,
+		LogBytes:   uint64(s.Length)*bareEntryBytes + uint64(min(s.Live.N, s.Length))*entryBytes,
 		IsLeaving:  s.IsLeaving,
 		IsIncoming: s.Incoming.Stage != rows.NotCopying,
 	}

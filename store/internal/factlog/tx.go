@@ -25,6 +25,8 @@ const (
 	entryBytes   = 64
 	itemBytes    = 128 // its record, and its rows at a holder
 	postingBytes = 9
+	// bareEntryBytes is the average size of an entry without a CID and metadata. A log keeps those only for its live items.
+	bareEntryBytes = 32
 
 	// defaultStepAds limits the work that one transaction does beyond its own entries. Such a transaction takes some tens of milliseconds.
 	defaultStepAds = 256
