@@ -42,6 +42,7 @@ const (
 // that their ratios hold on a busy machine. It runs only with SIGNPOST_BENCH=1, and reads:
 //
 //   - SIGNPOST_BENCH_PUBLISHERS: the numbers of publishers (default 10,10000);
+//   - SIGNPOST_BENCH_SEGMENTS: the number of segments of each publisher (default 1);
 //   - SIGNPOST_BENCH_IDLE_FOR: the duration of each of the two measurements (default 2m, the longest period of any regular task).
 func TestBenchIdlePool(t *testing.T) {
 	if os.Getenv("SIGNPOST_BENCH") != "1" {
@@ -51,13 +52,17 @@ func TestBenchIdlePool(t *testing.T) {
 	if err != nil || duration < time.Second {
 		t.Fatal("SIGNPOST_BENCH_IDLE_FOR: want a duration of at least 1s")
 	}
+	segments, err := strconv.Atoi(envOr("SIGNPOST_BENCH_SEGMENTS", "1"))
+	if err != nil || segments < 1 {
+		t.Fatal("SIGNPOST_BENCH_SEGMENTS: want a positive number")
+	}
 	var pools []*idlePool
 	for text := range strings.SplitSeq(envOr("SIGNPOST_BENCH_PUBLISHERS", "10,10000"), ",") {
 		n, err := strconv.Atoi(text)
 		if err != nil || n < idleIndexers {
 			t.Fatalf("SIGNPOST_BENCH_PUBLISHERS: %q is not a number of at least %d", text, idleIndexers)
 		}
-		pools = append(pools, startIdlePool(t, n))
+		pools = append(pools, startIdlePool(t, n, segments))
 	}
 	for _, p := range pools {
 		p.untilIdle(t)
@@ -85,14 +90,14 @@ type idlePool struct {
 	want   harness.Index // the content of the active publisher
 }
 
-func startIdlePool(t *testing.T, publishers int) *idlePool {
+func startIdlePool(t *testing.T, publishers, segments int) *idlePool {
 	p := &idlePool{publishers: publishers, active: harness.NewChain(t, "active"), want: make(harness.Index)}
 	dir := harness.WorkDir(t)
 	secret, secretFile := make([]byte, 32), filepath.Join(dir, "secret")
 	if err := os.WriteFile(secretFile, secret, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	p.prepareStores(t, dir, secret)
+	p.prepareStores(t, dir, secret, segments)
 
 	p.started = time.Now()
 	var lines []string
@@ -116,7 +121,7 @@ func startIdlePool(t *testing.T, publishers int) *idlePool {
 
 // prepareStores writes the chains of the inactive publishers directly to the indexers' stores, which is much faster than ingesting them. It
 // also starts a server for the heads of these chains.
-func (p *idlePool) prepareStores(t *testing.T, dir string, secret []byte) {
+func (p *idlePool) prepareStores(t *testing.T, dir string, secret []byte, segments int) {
 	heads := make(map[string][]byte, p.publishers)
 	var served sync.RWMutex
 	served.Lock()
@@ -143,16 +148,16 @@ func (p *idlePool) prepareStores(t *testing.T, dir string, secret []byte) {
 	}
 	for n := range p.publishers - 1 {
 		name := fmt.Sprint("publisher ", n)
-		c, mh := &harness.Chain{Key: harness.KeyOf(t, name)}, harness.Multihashes(name, 1)[0]
+		c, mhs := &harness.Chain{Key: harness.KeyOf(t, name)}, harness.Multihashes(name, segments)
 		id, err := peer.IDFromPrivateKey(c.Key)
 		addr := harness.AddrOf(t, fmt.Sprint(server.URL, "/", n)).String()
 		i := n % idleIndexers // the pool adds the second replica
 		owned[i] = append(owned[i], id)
-		err = errors.Join(err, storeOneAd(stores[i], id, addr, mh))
+		err = errors.Join(err, storeChain(stores[i], id, addr, mhs))
 		if err != nil {
 			t.Fatal(err)
 		}
-		heads[fmt.Sprintf("/%d/ipni/v1/ad/head", n)] = harness.RenderHead(t, c, harness.Raw(mh)).Body
+		heads[fmt.Sprintf("/%d/ipni/v1/ad/head", n)] = harness.RenderHead(t, c, harness.Raw(mhs[len(mhs)-1])).Body
 	}
 	for i, s := range stores {
 		if err := errors.Join(append(s.Open(owned[i], time.Now()), s.Close())...); err != nil {
@@ -161,12 +166,21 @@ func (p *idlePool) prepareStores(t *testing.T, dir string, secret []byte) {
 	}
 }
 
-// storeOneAd stores a chain of one advertisement with one multihash. The advertisement's CID has the same multihash.
-func storeOneAd(s *store.Store, publisher peer.ID, addr string, mh multihash.Multihash) error {
+// storeChain stores an advertisement for each multihash, each in a segment of its own. An advertisement's CID has the same multihash.
+func storeChain(s *store.Store, publisher peer.ID, addr string, mhs []multihash.Multihash) error {
 	chain := storefill.Chain{Publisher: publisher, Provider: publisher, Addrs: []string{harness.ProviderAddr}}
-	ad := chain.Next(facts.Addition, "only", string(harness.Bitswap))
-	ad.CID = harness.Raw(mh)
-	return errors.Join(storefill.Apply(s.Reader, publisher, ad, mh), s.SetPublisherAddrs(publisher, []string{addr}))
+	for n, mh := range mhs {
+		ad := chain.Next(facts.Addition, fmt.Sprint(n), string(harness.Bitswap))
+		ad.CID = harness.Raw(mh)
+		chain.Head = ad.CID
+		if err := storefill.Apply(s.Reader, publisher, ad, mh); err != nil {
+			return err
+		}
+		if err := s.Reader.Logs.Seal(publisher, s.Reader.Logs.OpenSegment(publisher)); err != nil {
+			return err
+		}
+	}
+	return s.SetPublisherAddrs(publisher, []string{addr})
 }
 
 // counted starts a TCP proxy for url and returns the proxy's URL. The proxy adds the number of bytes that it forwards to p.traffic.
