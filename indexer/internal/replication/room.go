@@ -1,11 +1,6 @@
 package replication
 
-// Reports estimate the size that items have once the index has compacted their postings. Until then, they take about twice as
-// much, but that concerns at most the newest uncompactedBytes of them. uncompactedFactor includes a margin for their rows.
-const (
-	uncompactedFactor = 2.25
-	uncompactedBytes  = 256 << 20
-)
+import "github.com/signpost-index/signpost/internal/replicas/placement"
 
 const (
 	// segmentsPerMachine is the number of complete segments that fill a machine. A segment is the unit in which content moves.
@@ -16,18 +11,13 @@ const (
 	minSegmentBytes = 16 << 10
 )
 
-// itemsWithin returns the estimated size of the items that fit into some bytes on disk.
-func itemsWithin(bytes int64) int64 {
-	return int64(max(float64(bytes)/uncompactedFactor, float64(bytes)-(uncompactedFactor-1)*uncompactedBytes))
-}
-
 // Room returns the value of admin.NodeStatus.SegmentRoom.
 func (m *Member) Room() int64 {
 	space := m.cfg.Space()
 	if space.Room < 0 {
 		return -1
 	}
-	return itemsWithin(max(space.Room-space.Capacity()/segmentsPerMachine*reservedSegments, 0))
+	return placement.RoomWithin(max(space.Room-space.Capacity()/segmentsPerMachine*reservedSegments, 0))
 }
 
 // segmentBytes returns the size at which a segment is sealed, or 0 for the store's default.
@@ -36,5 +26,5 @@ func (m *Member) segmentBytes() uint64 {
 	if space.Room < 0 {
 		return 0
 	}
-	return uint64(max(itemsWithin(space.Capacity())/segmentsPerMachine, minSegmentBytes))
+	return uint64(max(placement.RoomWithin(space.Capacity())/segmentsPerMachine, minSegmentBytes))
 }

@@ -18,7 +18,7 @@ func (pl *planner) planOwners(publisher peer.ID) (owners []*Member) {
 	}
 	hasLog := func(m *Member) bool { return m.Reports[publisher].Role != segment.Holder }
 	hasRoom := func(m *Member) bool {
-		return hasLog(m) && m.Room > 0 && !m.Closed[publisher] || pl.fits(m, logBytes) && pl.Policy.Accepts(m.ID, publisher)
+		return hasLog(m) && m.Room > 0 && !m.Closed[publisher] || m.fitsLog(logBytes) && pl.Policy.Accepts(m.ID, publisher)
 	}
 	isCandidate := func(m *Member) bool {
 		return !m.IsDraining && (hasLog(m) || hasRoom(m)) && pl.Policy.Allows(m.ID, publisher)

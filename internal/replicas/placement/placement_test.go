@@ -32,6 +32,8 @@ func member(words string) placement.Member {
 		switch word {
 		case "owner":
 			report.Role = segment.Owner
+		case "log":
+			report.Segments[newer] = segment.Holding{Applied: 10, LogBytes: 120}
 		case "older":
 			report.Segments[older] = complete
 		case "newer":
@@ -108,6 +110,7 @@ func TestPlan(t *testing.T) {
 		{"a partial replica is completed", "a owner older, b half, c owner", "b copies older a"},
 		{"an empty member uses its margin once", "a owner older newer, b owner small", "b copies older a, unplaced 100"},
 		{"any other keeps its margin", "a owner older newer, b owner older small", "unplaced 100"},
+		{"a log needs less of the margin", "a owner log, b small", "b owns"},
 		{"room is used once", "a owner older newer, b owner tight", "b copies older a, unplaced 100"},
 		{
 			"one scan serves all segments", "a newer full, b older newer draining full, c owner",

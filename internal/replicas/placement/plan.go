@@ -140,16 +140,6 @@ func (pl *planner) add(m *Member, step Step) {
 	}
 }
 
-// fits reports whether a member has room for a segment or a log of the given size. Member.Room leaves a margin of a quarter for the rows
-// of many small segments. An empty member may use that margin, because something indivisible that has filled one machine could otherwise
-// never move to another of the same size.
-func (pl *planner) fits(m *Member, bytes uint64) bool {
-	if pl.isEmpty[m] {
-		bytes -= bytes / 4
-	}
-	return m.accepts(bytes)
-}
-
 // choose returns a quorum of the candidates, which are sorted by preference. inPlace reports whether a member needs no step to be in it.
 func (pl *planner) choose(publisher peer.ID, q Quorum, candidates []*Member, inPlace func(*Member) bool) []*Member {
 	// A draining member may drop only what a whole quorum has.

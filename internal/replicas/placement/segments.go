@@ -80,7 +80,7 @@ func (pl *planner) chooseKeepers(s *segmentPlan, owners []*Member, isUsed map[*M
 	isCandidate := func(m *Member) bool {
 		// Such an owner gets the rest of the reader's segment later.
 		isDelayed := m.IsDown && slices.Contains(owners, m) && (s.at(m).Have > 0 || m.IsSlow)
-		hasRoom := pl.fits(m, s.missingBytes(m)) || s.at(m).IsIncoming && pl.hadRoom[m]
+		hasRoom := pl.fitsSegment(m, s.missingBytes(m)) || s.at(m).IsIncoming && pl.hadRoom[m]
 		mayCopy := hasRoom && pl.Policy.Allows(m.ID, s.publisher) && pl.Policy.Accepts(m.ID, s.publisher)
 		return !m.IsDraining && (s.isCompleteAt(m) || mayCopy || isDelayed)
 	}
