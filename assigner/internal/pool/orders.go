@@ -93,7 +93,9 @@ func (b *orderBook) add(s placement.Step) {
 	case placement.Copy:
 		source := slices.IndexFunc(b.pool.Members, func(m placement.Member) bool { return m.ID == s.Source })
 		items := b.pool.Members[source].Reports[s.Publisher].Segments[s.Segment].Items
-		order.Copies = append(order.Copies, roleops.Copy{Segment: s.Segment, Source: s.Source, Items: items, Bytes: s.Bytes})
+		if other := slices.Index(order.Others, s.Source); other >= 0 { // an order that is to be discarded lists no members
+			order.Copies = append(order.Copies, roleops.Copy{Segment: s.Segment, Source: uint(other), Items: items, Bytes: s.Bytes})
+		}
 	case placement.Abandon:
 		order.Abandon = append(order.Abandon, s.Segment)
 	case placement.Drop:

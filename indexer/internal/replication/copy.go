@@ -100,10 +100,15 @@ func (c *copier) nextBatch() (largest *batch) {
 	orders, batches := c.m.currentOrders(), make(map[peer.ID]*batch)
 	for _, publisher := range slices.Sorted(maps.Keys(orders)) {
 		for _, order := range orders[publisher].Copies {
-			b := batches[order.Source]
+			others := orders[publisher].Others
+			if order.Source >= uint(len(others)) {
+				continue
+			}
+			source := others[order.Source]
+			b := batches[source]
 			if b == nil {
-				b = c.newBatch(order.Source)
-				batches[order.Source] = b
+				b = c.newBatch(source)
+				batches[source] = b
 			}
 			isFull := b.items > 0 && b.items+int(order.Items) > c.m.cfg.CopyItems
 			if b.connection == nil || isFull || c.m.leavesToStream(publisher, order) {

@@ -44,7 +44,7 @@ type Order struct {
 // Copy asks for the items of a segment that another member has.
 type Copy struct {
 	Segment segment.ID
-	Source  peer.ID
+	Source  uint   // an index in Order.Others, because encoding a peer ID for each segment would be most of the cost of a large order
 	Items   uint32 // their number at the source, on which the memory for the copy depends
 	Bytes   uint64 // the estimated size of what the target does not have yet
 }

@@ -149,6 +149,7 @@ func (j *job) reserve(ctx context.Context, s Segment) error {
 	}
 	r, incoming := j.remaining(s)
 	first, err := j.source.Numbers(ctx, s, r.After)
+	source := primedSource{j.source, r.After, first}
 	switch {
 	case err != nil:
 		return err
@@ -164,7 +165,7 @@ func (j *job) reserve(ctx context.Context, s Segment) error {
 	if r, incoming = j.remaining(s); incoming.Stage != rows.Reserving {
 		return nil
 	}
-	err = listNumbers(ctx, j.source, r, func(page factlog.LocalPage, _ bool) error {
+	err = listNumbers(ctx, source, r, func(page factlog.LocalPage, _ bool) error {
 		for items := page.Items; len(items) > 0; {
 			if err := j.write(func() error { return j.admit(len(items) * reservationBytes) }); err != nil {
 				return err
@@ -189,6 +190,20 @@ func (j *job) reserve(ctx context.Context, s Segment) error {
 
 // admit returns an error unless the store accepts content of the given size.
 func (j *job) admit(bytes int) error { return j.s.Admit("", bytes, func() error { return nil }) }
+
+// primedSource is a source from which one page of a segment's numbers has already been fetched. Most segments have no further page.
+type primedSource struct {
+	Source
+	after uint32
+	page  factlog.LocalPage
+}
+
+func (p primedSource) Numbers(ctx context.Context, s Segment, after uint32) (factlog.LocalPage, error) {
+	if after == p.after {
+		return p.page, nil
+	}
+	return p.Source.Numbers(ctx, s, after)
+}
 
 // show ends the copy of a segment whose postings are durable.
 func (j *job) show(ctx context.Context, s Segment) error {
