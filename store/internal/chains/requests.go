@@ -57,8 +57,10 @@ func (c *Store) ReapplyingOf() (map[peer.ID]bool, error) {
 	}
 	isDamaged := c.s.Index.LostShare() > 0
 	c.s.Exit()
-	for _, publisher := range c.reader.Logs.Select(func(head *rows.LogHead) bool { return head.Reading.RefillFailed && isDamaged }) {
-		left[publisher] = true
+	if isDamaged { // each poll of the indexer gets here, and Select visits all logs
+		for _, publisher := range c.reader.Logs.Select(func(head *rows.LogHead) bool { return head.Reading.RefillFailed }) {
+			left[publisher] = true
+		}
 	}
 	for _, publisher := range c.reader.Logs.Select(func(head *rows.LogHead) bool { return head.Refill }) {
 		left[publisher] = false
