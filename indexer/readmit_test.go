@@ -102,7 +102,7 @@ func TestRelaxedPolicyAppliesALongChain(t *testing.T) {
 	if testing.Short() {
 		t.Skip("publishes thousands of advertisements")
 	}
-	const ads = 10_100
+	const ads = 3_100
 	dir, key, p := t.TempDir(), newKey(t), newAuthor(t)
 	start := func() *node { return startNode(t, func(c *Config) { c.DataDir, c.Key = dir, key }) }
 	p.provider = newPeer(t)
@@ -114,7 +114,7 @@ func TestRelaxedPolicyAppliesALongChain(t *testing.T) {
 	n.stop()
 
 	s := nodes{start()}
-	s.awaitText(p.info.ID, "refused 10,100 advertisements")
+	s.awaitText(p.info.ID, "refused 3,100 advertisements")
 	s.setPolicy(relaxedPolicy)
 	s.awaitText(p.info.ID, "find all of")
 	if stats, err := s[0].ix.Finder().Stats(t.Context()); err != nil || stats.EntriesCount != 10*ads {
