@@ -232,7 +232,7 @@ func (n *namer) newItem(holders []*participant) Item {
 	}
 	item := *holders[0].next()
 	s.last.N++
-	s.bytes += factlog.StoredBytes(item.Key.Content.Digest.Count)
+	s.bytes += factlog.StoredBytes(1, item.Key.Content.Digest.Count)
 	n.clock++
 	item.Name, item.Time = s.last, n.clock
 	n.needLedgerOf(&item)

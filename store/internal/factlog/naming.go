@@ -30,8 +30,8 @@ func (c *Store) UpdateUnnamed(st *state.Tx, publisher peer.ID, fn func(*Tx) erro
 // SegmentBytes returns the size at which the store seals a segment.
 func (c *Store) SegmentBytes() uint64 { return cmp.Or(c.s.Config.SegmentBytes, defaultSegmentBytes) }
 
-// StoredBytes returns how much an item adds to that size.
-func StoredBytes(multihashes uint64) uint64 { return entryBytes + multihashes*postingBytes }
+// StoredBytes returns how much a number of items, with the given total of multihashes, add to that size.
+func StoredBytes(items, multihashes uint64) uint64 { return items*itemBytes + multihashes*postingBytes }
 
 // AppendItem adds a Stored entry that already has a name and a time, and whose postings the store has under a record ID. It returns
 // engine.ErrConflict unless the entry directly follows those that the store has of its segment.

@@ -53,8 +53,8 @@ func holdingOf(s rows.Segment) segment.Holding {
 		Needs:      min(s.Local.Last, s.Have), // the others are being dropped
 		Items:      s.Local.N,
 		LiveItems:  s.Live.N,
-		Bytes:      uint64(s.Local.N)*itemBytes + s.Multihashes*postingBytes,
-		LogBytes:   uint64(s.Length)*bareEntryBytes + uint64(min(s.Live.N, s.Length))*entryBytes,
+		Bytes:      StoredBytes(uint64(s.Local.N), s.Multihashes),
+		LogBytes:   uint64(s.Length)*entryBytes + uint64(min(s.Live.N, s.Length))*payloadBytes,
 		IsLeaving:  s.IsLeaving,
 		IsIncoming: s.Incoming.Stage != rows.NotCopying,
 	}

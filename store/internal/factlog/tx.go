@@ -21,12 +21,11 @@ import (
 const (
 	// defaultSegmentBytes is the size at which a segment is sealed. A segment is the unit in which content moves between machines.
 	defaultSegmentBytes = 1 << 30
-	// These are the estimated sizes on disk, from which the size of a segment is computed.
-	entryBytes   = 64
+	// These are the estimated sizes on disk, from which the sizes of a segment and of a log are computed.
 	itemBytes    = 128 // its record, and its rows at a holder
 	postingBytes = 9
-	// bareEntryBytes is the average size of an entry without a CID and metadata. A log keeps those only for its live items.
-	bareEntryBytes = 32
+	entryBytes   = 32
+	payloadBytes = 64 // the CID and the metadata of an advertisement, which a log keeps only while its item is alive
 
 	// defaultStepAds limits the work that one transaction does beyond its own entries. Such a transaction takes some tens of milliseconds.
 	defaultStepAds = 256
@@ -157,8 +156,10 @@ func (t *Tx) WriteItem(e facts.Entry, record uint64) segment.Name {
 	return e.Name
 }
 
+// isFull reports whether the open segment is to be sealed. Only its live items count, because only they move with it. Every segment stays
+// in the reports, so a chain that keeps removing its content must not start one after another.
 func (t *Tx) isFull(s rows.Segment) bool {
-	bytes := uint64(s.Length)*entryBytes + s.Multihashes*postingBytes
+	bytes := StoredBytes(uint64(s.Local.N), s.Multihashes)
 	limit := cmp.Or(t.store.s.Config.SegmentBytes, t.store.segmentBytes.Load(), defaultSegmentBytes)
 	return bytes >= limit || s.Length == math.MaxUint32
 }
