@@ -198,7 +198,7 @@ func (o *oursIndexer) SetOrders(ctx context.Context, orders []roleops.Order) err
 func (o *oursIndexer) copy(order roleops.Order, others map[peer.ID]admin.PublisherRole) {
 	p := order.Publisher
 	for _, c := range order.Copies {
-		source, responds := others[c.Source]
+		source, responds := others[order.Others[c.Source]]
 		if !responds || o.slow[p] {
 			continue
 		}
