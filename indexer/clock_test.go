@@ -4,10 +4,14 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"strconv"
 	"testing"
 	"time"
 
 	"github.com/signpost-index/signpost/indexer/internal/restore"
+	"github.com/signpost-index/signpost/internal/cluster/poolpolicy"
+	"github.com/signpost-index/signpost/internal/cluster/poolstate"
+	"github.com/signpost-index/signpost/internal/content/segment"
 )
 
 const year = 365 * day
@@ -78,4 +82,24 @@ func TestPoolMapVersionIsReported(t *testing.T) {
 	if status, err := n.roleClient().Node(t.Context()); err != nil || status.PoolMapVersion != ahead {
 		t.Errorf("version %d, error %v, want %d", status.PoolMapVersion, err, ahead)
 	}
+}
+
+// TestExpiryInTheFutureDeletesContentOnlyOnce gives a member an expiry from an assigner whose clock was a year ahead. The publisher has
+// returned, so the member must keep its role, and index the chain again.
+func TestExpiryInTheFutureDeletesContentOnlyOnce(t *testing.T) {
+	t.Parallel()
+	n := startNode(t, func(cfg *Config) { cfg.AssignedOnly, cfg.IndexSecret = true, make([]byte, 32) })
+	p := newAuthor(t)
+	p.publish("kept", "metadata")
+	p.own(n)
+	p.index(n)
+
+	until := segment.TimeOf(time.Now().Add(year))
+	expiry := poolstate.Set{poolpolicy.ExpiredPrefix + p.info.ID.String(): {Stamp: 1, Value: strconv.FormatInt(int64(until), 10)}}
+	succeed(t, n.ix.poolState.UpdateState(t.Context(), poolstate.Update{Entries: expiry}))
+	n.ix.poolState.Synced()
+	n.eventually("the content is in a segment that is newer than the expiry", func() bool {
+		segments := n.ix.store.Reader.Logs.Segments(p.info.ID)
+		return len(segments) > 0 && segments[0].ID.Born > until && nodes{n}.finds("kept")
+	})
 }

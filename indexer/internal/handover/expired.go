@@ -22,7 +22,7 @@ func (h *Handover) ApplyExpiries(ctx context.Context) (released []peer.ID, err e
 		}
 		role, hasRole, roleErr := h.cfg.Store.RoleState(publisher)
 		hasReturned := h.cfg.Liveness.State(publisher).Contact.After(until.Wall()) || segments[len(segments)-1].ID.Born > until
-		// After a release, the next segments would again be born before an expiry that is dated in the future. Void advances the log's clock.
+		// After a release, the next segments would again be older than an expiry that is dated in the future. Void prevents that.
 		isAhead := until.Wall().After(time.Now())
 		switch {
 		case roleErr != nil:
