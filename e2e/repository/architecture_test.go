@@ -190,7 +190,7 @@ func TestOnlyForeignMembersAreComparedByCheckpoint(t *testing.T) {
 	for _, pattern := range []string{
 		"assigner/internal/plan/*.go", "assigner/internal/pool/leaving.go", "assigner/internal/pool/orders.go",
 		"assigner/internal/pool/progress.go", "assigner/internal/pool/waits.go", "assigner/internal/pool/workload.go",
-		"internal/replicas/holdings/*.go",
+		"internal/replicas/holdings/*.go", "api/internal/fanout/internal/tracker/*.go",
 	} {
 		files, err := filepath.Glob("../" + pattern)
 		if err != nil || len(files) == 0 {

@@ -1,12 +1,10 @@
 package segment
 
-import "github.com/libp2p/go-libp2p/core/peer"
-
 // Log is a short name of a publisher's log. Each lookup result includes it, so that a frontend can tell which replica the result is from.
 type Log [8]byte
 
-// LogOf returns the name of a publisher's log. A peer ID ends with a public key or its hash, so its last bytes identify it.
-func LogOf(publisher peer.ID) (l Log) {
+// LogOf returns the name of a publisher's log, given its peer ID. That ends with a public key or its hash, so its last bytes identify it.
+func LogOf[PeerID ~string](publisher PeerID) (l Log) {
 	copy(l[:], publisher[max(len(publisher)-len(l), 0):])
 	return l
 }
