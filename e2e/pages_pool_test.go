@@ -203,11 +203,13 @@ func (s *poolPageStory) operatorActs(t *testing.T) {
 	tb := s.browser.open(t)
 	s.visit(tb, s.Admin, "")
 	s.state(tb, s.owner, "frozen")
-	disabled := func() int {
-		return read(tb, "buttons", chromedp.Evaluate[int](`[...document.querySelectorAll("button[data-do]")].filter(b => b.disabled).length`))
+	// A refresh can add or remove buttons, so both numbers come from one evaluation.
+	buttons := func() (disabled, all int) {
+		counts := read(tb, "buttons", chromedp.Evaluate[[2]int](
+			`[document.querySelectorAll("button[data-do]:disabled").length, document.querySelectorAll("button[data-do]").length]`))
+		return counts[0], counts[1]
 	}
-	all := read(tb, "buttons", chromedp.Evaluate[int](`document.querySelectorAll("button[data-do]").length`))
-	if n := disabled(); all < 6 || n != all {
+	if n, all := buttons(); all < 6 || n != all {
 		t.Errorf("without a token %d of %d buttons are disabled", n, all)
 	}
 	s.forged(t)
@@ -222,12 +224,12 @@ func (s *poolPageStory) operatorActs(t *testing.T) {
 		t.Errorf("console: %q", tb.console)
 	}
 	tb.mu.Unlock()
-	if n := disabled(); n != all {
+	if n, all := buttons(); all < 6 || n != all {
 		t.Errorf("with a wrong token %d of %d buttons are disabled", n, all)
 	}
 	tb.do("the token", chromedp.SendKeys(tokenBox, s.token), chromedp.Click(tokenButton))
 	harness.Eventually(t, "buttons can be pressed", func() error {
-		if n := disabled(); n != 0 {
+		if n, all := buttons(); n != 0 {
 			return fmt.Errorf("%d of %d are disabled", n, all)
 		}
 		return nil
