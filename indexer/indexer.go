@@ -244,6 +244,7 @@ func (ix *Indexer) open() error {
 		MayPublish:  ix.policy.MayPublish,
 		MaySign:     ix.policy.MaySign,
 		Reached:     ix.liveness.Reached,
+		IsFailing:   ix.liveness.IsFailing,
 		Mirror:      ix.mirror,
 		MirrorFrom:  ix.mirrorFrom,
 		MemoryBytes: ix.cfg.IngestMemory,

@@ -78,7 +78,9 @@ type Config struct {
 	Allowance Allowance
 	// Reached is called after each attempt to fetch a publisher's head. err is nil if the head was fetched and
 	// verified. Reached must not block or call the Ingester. It may be nil.
-	Reached    func(publisher peer.ID, err error)
+	Reached func(publisher peer.ID, err error)
+	// IsFailing reports whether the last such attempt has failed, even if that was before a restart. The same rules apply.
+	IsFailing  func(publisher peer.ID) bool
 	Logger     *slog.Logger
 	Registerer prometheus.Registerer
 	// Tracers provides the tracer for spans of sessions, head requests and ads. If it is nil, tracing is off.

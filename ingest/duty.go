@@ -133,7 +133,7 @@ func (w *worker) leaveToReader(duty placement.Duty) bool {
 	if !ok {
 		return duty == placement.Follow
 	}
-	if len(t.notices) == 0 || t.explicit || w.i.status.Of(w.publisher).unreachable.Load() {
+	if len(t.notices) == 0 || t.explicit || w.isUnreachable() {
 		w.requeue(t, time.Now())
 		return false
 	}
@@ -156,6 +156,13 @@ func (w *worker) leaveToReader(duty placement.Duty) bool {
 	}
 	w.requeue(t, time.Now().Add(max(forwardAfter, lagDelay(age))))
 	return true
+}
+
+// isUnreachable reports whether the last attempt to reach the publisher has failed. Only a head request of its own shows a member that the
+// publisher has returned, and ends the hiding of its content.
+func (w *worker) isUnreachable() bool {
+	isFailing := w.i.cfg.IsFailing
+	return w.i.status.Of(w.publisher).unreachable.Load() || isFailing != nil && isFailing(w.publisher)
 }
 
 // dropSettled deletes the announces whose advertisements the reader has read, and those that it will have given up.
