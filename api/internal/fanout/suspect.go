@@ -13,7 +13,7 @@ import (
 // dropped: a current replica that has the same record returns it, unless it has been removed.
 //
 // A record that no other backend returns may also be newer than the stale backend's report, or have no other replica. That backend then
-// counts as unresponsive, so that "not found" stays true.
+// is treated as unresponsive, so that "not found" stays true.
 
 // suspect is a result of a distrusted replica.
 type suspect struct {
@@ -35,7 +35,7 @@ func distrustedSource(c *tracker.Coverage, backend string, result *find.Provider
 }
 
 // resolveSuspects decides about the suspect results of one key, given the other results and the backends whose requests have failed.
-// It returns the results that must be used because the current replicas have failed, and the backends that count as unresponsive.
+// It returns the results that must be used because the current replicas have failed, and the backends to treat as unresponsive.
 // A truncated answer does not claim to have all records, so a dropped one does not make it partial. Neither does a record that q
 // excludes or considers a duplicate. Only the backends with many records apply q, so the others can return more.
 func resolveSuspects(

@@ -1,7 +1,7 @@
 package placement
 
 // Reports estimate the size that items have once the index has compacted their postings. Until then, they take about twice as
-// much, but that concerns at most the newest uncompactedBytes of them. uncompactedFactor includes an allowance for their rows.
+// much, but that concerns at most the newest uncompactedBytes of them. uncompactedFactor also covers their rows.
 const (
 	uncompactedFactor = 2.25
 	uncompactedBytes  = 256 << 20

@@ -19,7 +19,7 @@ import (
 //     items that the owner had killed; see Distrusted. In the second case, its live content can be unavailable until it catches up.
 //
 // The pool waits for longer than that before it reports a removal without a working indexer (see Awaits), so a replica that is merely
-// slow never returns content whose removal has been reported.
+// slow is already stale by the time of that report.
 
 // replicaKey identifies what one backend stores of one publisher.
 type replicaKey struct {
