@@ -292,24 +292,31 @@ func (g *gathering) recordResult(i int, r find.ProviderResult) {
 	}
 }
 
-// withhold keeps a result of backend i back if it is suspect, and reports whether it has.
+// withhold keeps a result of backend i back if it is suspect, and reports whether it has. If there are too many to keep, it drops the
+// result, and the backend is treated as unresponsive.
 func (g *gathering) withhold(i int, r find.ProviderResult) bool {
-	replica := distrustedSource(g.router.Coverage, g.backends[i].Name, &r)
-	if replica == nil || len(g.suspects) == selection.MaxLimit {
+	name := g.backends[i].Name
+	replica := distrustedSource(g.router.Coverage, name, &r)
+	switch {
+	case replica == nil:
 		return false
+	case len(g.suspects) < selection.MaxLimit:
+		g.suspects = append(g.suspects, suspect{name, r, replica})
+	case !slices.Contains(g.unconfirmed, name):
+		g.unconfirmed = append(g.unconfirmed, name)
 	}
-	g.suspects = append(g.suspects, suspect{g.backends[i].Name, r, replica})
 	return true
 }
 
-// resolveSuspects sets g.unconfirmed, and returns the withheld results that must be used after all.
-func (g *gathering) resolveSuspects() (needed []find.ProviderResult) {
+// resolveSuspects completes g.unconfirmed, and returns the withheld results that must be used after all.
+func (g *gathering) resolveSuspects() []find.ProviderResult {
 	if len(g.suspects) == 0 {
 		return nil
 	}
 	truncated := slices.Contains(g.omitted, selection.Truncated)
 	failed := missingOf(g.backends, g.errs)
-	needed, g.unconfirmed = resolveSuspects(&g.query, g.suspects, slices.Concat(g.received...), failed, truncated)
+	needed, unconfirmed := resolveSuspects(&g.query, g.suspects, slices.Concat(g.received...), failed, truncated)
+	g.unconfirmed = tracker.SortedUnion(g.unconfirmed, unconfirmed)
 	return needed
 }
 

@@ -22,14 +22,13 @@ type suspect struct {
 	replica *tracker.Distrusted
 }
 
-// distrustedSource returns the replica that a backend's result is from if that is distrusted, and otherwise nil. A result without a
-// position is attributed to its provider's own log.
+// distrustedSource returns the replica that a backend's result is from if that is distrusted, and otherwise nil.
 func distrustedSource(c *tracker.Coverage, backend string, result *find.ProviderResult) *tracker.Distrusted {
 	switch {
 	case len(c.Stale()) == 0 || result.Provider == nil:
 		return nil
 	case result.Position.Height == 0:
-		return c.Distrusted(backend, segment.LogOf(result.Provider.ID))
+		return c.DistrustedOfUnknownLog(backend, result.Provider.ID)
 	}
 	return c.Distrusted(backend, segment.LogOfChain(result.Position.Chain))
 }

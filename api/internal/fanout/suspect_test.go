@@ -112,3 +112,42 @@ func TestPopularLookupWithANeededBackendThatLags(t *testing.T) {
 		})
 	}
 }
+
+// TestStaleBackendsReturnNoRemovedContent checks lookups while a has killed all items of p, and the other backends have not.
+func TestStaleBackendsReturnNoRemovedContent(t *testing.T) {
+	var popular []string
+	for n := range selection.MaxLimit {
+		popular = append(popular, fmt.Sprintf("p/%d/metadata", n))
+	}
+	for name, records := range map[string][]string{
+		"more records than a lookup can withhold":   popular,
+		"a result of another provider, with no log": {"q/context/metadata"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				f := New(Config{Backends: []Backend{
+					{Name: "a", Finder: &actor{}},
+					{Name: "b", Finder: &actor{steps: records}},
+					{Name: "c", Finder: &actor{steps: records}},
+				}})
+				for _, pause := range []time.Duration{0, holdings.StaleAfter} {
+					time.Sleep(pause)
+					now := time.Now()
+					all := []Holdings{replica("a", now, "p:x0+7"), replica("b", now, "p:x5 q:x1"), replica("c", now, "p:x5 r:x1")}
+					for i := range all {
+						all[i].Coverage.Publishers[0].Publisher = peerNamed("p")
+					}
+					f.SetHoldings(all)
+				}
+				found := 0
+				_, err := f.Select(t.Context(), mh, selection.Query{}, func(find.ProviderResult) bool {
+					found++
+					return true
+				})
+				if found > 0 || err == nil {
+					t.Errorf("got %d results and the error %v, want none and an inconclusive answer", found, err)
+				}
+			})
+		})
+	}
+}

@@ -60,6 +60,8 @@ type Coverage struct {
 	stale []string
 	// distrusted lists their replicas whose results lookups drop.
 	distrusted map[logKey]*Distrusted
+	// unremoved has, by backend name, one of those replicas that may have killed items.
+	unremoved map[string]*Distrusted
 	// disturbed is when a backend was last away or left the pool, and resized when the number of backends last changed.
 	disturbed, resized time.Time
 	// reporters lists the backends whose reports are recent.

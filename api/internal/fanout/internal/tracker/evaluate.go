@@ -116,7 +116,8 @@ func newCoverage(all []Holdings, before *Coverage, now time.Time) *Coverage {
 		}
 		c.shards[n] = shard
 	}
-	c.stale, c.distrusted = c.findStale(), c.collectDistrusted()
+	c.stale = c.findStale()
+	c.collectDistrusted()
 	return c
 }
 

@@ -37,18 +37,30 @@ func (c *Coverage) Distrusted(backend string, log segment.Log) *Distrusted {
 	return c.distrusted[logKey{backend, log}]
 }
 
-// collectDistrusted returns the distrusted replicas of all shards.
-func (c *Coverage) collectDistrusted() map[logKey]*Distrusted {
-	all := make(map[logKey]*Distrusted)
+// DistrustedOfUnknownLog is like Distrusted for a result that does not name its log. That may be any log of the backend, although it is
+// usually the provider's own.
+func (c *Coverage) DistrustedOfUnknownLog(backend string, provider peer.ID) *Distrusted {
+	if replica := c.unremoved[backend]; replica != nil {
+		return replica
+	}
+	return c.Distrusted(backend, segment.LogOf(provider))
+}
+
+// collectDistrusted sets c.distrusted and c.unremoved from the distrusted replicas of all shards.
+func (c *Coverage) collectDistrusted() {
+	c.distrusted = make(map[logKey]*Distrusted)
+	c.unremoved = make(map[string]*Distrusted)
 	for _, shard := range c.shards {
 		if shard == nil {
 			continue
 		}
 		for key, replica := range shard.distrusted {
-			all[logKey{key.backend, segment.LogOf(key.publisher)}] = replica
+			c.distrusted[logKey{key.backend, segment.LogOf(key.publisher)}] = replica
+			if replica.hasKilledItems {
+				c.unremoved[key.backend] = replica
+			}
 		}
 	}
-	return all
 }
 
 // Awaits reports whether a writable backend keeps the publisher, and is not known to have applied the given entry of its log.
