@@ -202,6 +202,7 @@ func (s *DB) openComponents() (err error) {
 	opts.Cache = pebble.NewCache(opts.CacheSize)
 	defer opts.Cache.Unref() // the database has its own reference
 	s.blocks = opts.Cache
+	opts.Experimental.CompactionScheduler = database.NewScheduler()
 	if s.Rows, err = pebble.Open(fs.PathJoin(dir, "rows"), opts); err != nil {
 		return inPart("rows", err)
 	}

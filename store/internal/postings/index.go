@@ -147,6 +147,7 @@ func Open(cfg Config) (_ *Index, err error) {
 	}
 	x.opts.Cache = pebble.NewCache(x.opts.CacheSize)
 	defer x.opts.Cache.Unref() // the database has its own reference
+	x.opts.Experimental.CompactionScheduler = database.NewScheduler()
 	if x.db, err = pebble.Open(x.dbDir(), x.opts); err != nil {
 		return nil, fmt.Errorf("open postings in %s: %w", x.cfg.Dir, err)
 	}
