@@ -112,7 +112,7 @@ func (p *peers) update(lists [][]discovery.Assigner) {
 	defer p.mu.Unlock()
 	reported := slices.Concat(lists...)
 	for _, old := range p.known {
-		if !slices.ContainsFunc(reported, func(r discovery.Assigner) bool { return r.Identity() == old.Identity() || r.URL == old.URL }) {
+		if !slices.ContainsFunc(reported, func(r discovery.Assigner) bool { return r.Is(old) || r.URL == old.URL }) {
 			old.SilentSeconds += discovery.HeartbeatInterval.Seconds()
 			reported = append(reported, old)
 		}
@@ -127,7 +127,7 @@ func (a *Assigner) assigners() []discovery.Assigner {
 	a.peers.mu.Unlock()
 	all := []discovery.Assigner{a.self()}
 	for _, other := range known {
-		if other.Identity() == all[0].Identity() {
+		if other.Is(all[0]) {
 			all[0].URL = other.URL // use the URL from the indexers, which have filled in an unspecified host
 		} else if directory := a.cfg.Operating.Directory; directory == nil || directory.RunsAssigner(other.ID) {
 			all = append(all, other)

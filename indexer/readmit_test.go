@@ -76,8 +76,8 @@ func TestRelaxedPolicyWaitsForTheEndOfAFreeze(t *testing.T) {
 	s.setPolicy(relaxedPolicy)
 	n.eventually("the frozen indexer has retried", func() bool {
 		state, _, _ := n.ix.store.AdState(p.head)
-		left, _ := n.ix.store.Reapplying()
-		return state.Verdict == store.SkippedFrozen && left == 0
+		left, _ := n.ix.store.ReapplyingOf()
+		return state.Verdict == store.SkippedFrozen && len(left) == 0
 	})
 	s.awaitText(p.info.ID, "serves none of")
 	succeed(t, n.ix.Node().Unfreeze(t.Context()))

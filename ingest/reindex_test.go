@@ -104,11 +104,11 @@ func (r *reindexed) reindex(at int) (letGo func()) {
 
 func (r *reindexed) reapplying() int {
 	r.t.Helper()
-	n, err := r.store.Reapplying()
+	left, err := r.store.ReapplyingOf()
 	if err != nil {
 		r.t.Fatal(err)
 	}
-	return n
+	return len(left)
 }
 
 // mustComeBack triggers a sync, as the indexer does when it accepts content again, and checks that all content is restored.

@@ -148,8 +148,8 @@ func TestResyncDoesNotRestoreRemovedContent(t *testing.T) {
 	close(let)
 	n.untilApplied(c, c.head)
 	n.until("all is applied again", func() bool {
-		left, err := n.store.Reapplying()
-		return err == nil && left == 0
+		left, err := n.store.ReapplyingOf()
+		return err == nil && len(left) == 0
 	})
 	n.wantGone(testMultihashes(t, "10", 10))
 	n.wantFound(testMultihashes(t, "11", 10), "11")

@@ -52,7 +52,7 @@ func normalizeAssigners(named []discovery.Assigner) []discovery.Assigner {
 	var all []discovery.Assigner
 	for _, a := range named {
 		repeated := slices.ContainsFunc(all, func(b discovery.Assigner) bool {
-			return b.URL == a.URL || a.ID != "" && b.Identity() == a.Identity()
+			return b.URL == a.URL || a.ID != "" && b.Is(a)
 		})
 		if a.Valid() && !repeated && len(all) < discovery.Max {
 			all = append(all, a)

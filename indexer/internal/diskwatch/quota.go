@@ -25,8 +25,11 @@ const (
 	minCacheDivisor = 256
 	// overheadBytes covers the store's directories and small files, which it does not count.
 	overheadBytes = 96 << 10
-	// walkPauseFactor is the pause between two walks of the data directory, as a multiple of the duration of a walk.
+	// walkPauseFactor is the pause between two walks of the data directory, as a multiple of the duration of a walk. The files outside the
+	// store and the caches grow slowly, so even a small directory is not walked at every check.
 	walkPauseFactor = 100
+	minWalkPause    = 5 * time.Second
+	maxWalkPause    = time.Minute
 )
 
 // cacheBytes returns the size limit of each cache, given the quota and the bytes that are left until the freeze.
@@ -65,7 +68,7 @@ func newQuotaMeter(cfg Config) *quotaMeter {
 func (m *quotaMeter) measure(limit, kept float64) *disk.UsageStat {
 	if start := time.Now(); !start.Before(m.nextWalk) {
 		m.otherBytes = overheadBytes + directoryBytes(m.dataDir, m.excluded)
-		m.nextWalk = start.Add(min(walkPauseFactor*time.Since(start), time.Minute))
+		m.nextWalk = start.Add(min(max(walkPauseFactor*time.Since(start), minWalkPause), maxWalkPause))
 	}
 	m.store.SetLimits(m.storeLimits(limit, kept))
 	needed, reserved := m.store.Usage()

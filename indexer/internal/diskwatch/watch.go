@@ -165,7 +165,7 @@ func (w *Watch) SetLimit(percent float64) {
 func (w *Watch) Run(ctx context.Context) error {
 	for {
 		w.check()
-		if !wait.For(ctx, checkInterval) {
+		if !wait.For(ctx, wait.Aligned(checkInterval)) {
 			return nil
 		}
 	}

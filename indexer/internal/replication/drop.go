@@ -41,7 +41,7 @@ type withdrawal struct {
 
 func (d *dropper) run(ctx context.Context) {
 	d.withdrawn, d.empty = make(map[peer.ID]withdrawal), make(map[peer.ID]time.Time)
-	for wait.Or(ctx, time.Second, d.m.dropSoon) {
+	for wait.Or(ctx, wait.Aligned(time.Second), d.m.dropSoon) {
 		orders := d.m.currentOrders()
 		for _, order := range slices.AppendSeq(d.m.takeOutgrown(), maps.Values(orders)) {
 			if _, isWaiting := d.withdrawn[order.Publisher]; !isWaiting && (order.Disown || len(order.Drop) > 0) {

@@ -24,6 +24,13 @@ func Or(ctx context.Context, d time.Duration, early <-chan struct{}) bool {
 	return ctx.Err() == nil
 }
 
+// Aligned returns the time until the next multiple of a period. Loops that pause for that time wake up together. In an idle process, waking
+// a thread costs more than the work of most loops. Loops that send requests must not use it, because all machines would send them at once.
+func Aligned(period time.Duration) time.Duration {
+	now := time.Now()
+	return now.Truncate(period).Add(period).Sub(now)
+}
+
 // Later calls f in a new goroutine after the duration d. The caller must call join once. If f has not started yet, join
 // cancels it and returns false. Otherwise join waits for f to return.
 //

@@ -82,6 +82,11 @@ func (a Assigner) Identity() string {
 	return a.Role + " " + a.ID.String()
 }
 
+// Is reports whether two assigners have the same Identity. It is much faster than comparing those.
+func (a Assigner) Is(other Assigner) bool {
+	return a.ID == other.ID && (a.ID == "" || a.Role == other.Role)
+}
+
 // Running reports whether the assigner is active or passive.
 func (a Assigner) Running() bool { return a.State == Active || a.State == Passive }
 
@@ -117,7 +122,7 @@ func Merge(lists ...[]Assigner) []Assigner {
 	slices.SortStableFunc(all, func(a, b Assigner) int { return cmp.Compare(a.SilentSeconds, b.SilentSeconds) })
 	var merged []Assigner
 	for _, a := range all {
-		n := slices.IndexFunc(merged, func(m Assigner) bool { return m.Identity() == a.Identity() })
+		n := slices.IndexFunc(merged, func(m Assigner) bool { return m.Is(a) })
 		recent := a.SilentSeconds <= downAfter.Seconds()
 		switch {
 		case n < 0:

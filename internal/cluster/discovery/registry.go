@@ -83,12 +83,12 @@ func (reg *Registry) add(a Assigner, now time.Time) {
 	reg.mu.Lock()
 	defer reg.mu.Unlock()
 	overtaken := slices.ContainsFunc(reg.entries, func(e entry) bool {
-		return e.Identity() == a.Identity() && e.State == Stopped && now.Sub(e.heard) < HeartbeatInterval/4
+		return e.Is(a) && e.State == Stopped && now.Sub(e.heard) < HeartbeatInterval/4
 	})
 	if overtaken { // this heartbeat was sent before the shutdown but arrived after it
 		return
 	}
-	reg.entries = slices.DeleteFunc(reg.entries, func(e entry) bool { return e.Identity() == a.Identity() || e.URL == a.URL })
+	reg.entries = slices.DeleteFunc(reg.entries, func(e entry) bool { return e.Is(a) || e.URL == a.URL })
 	reg.entries = append(reg.entries, entry{a, now})
 	reg.entries = reg.entries[max(len(reg.entries)-Max, 0):]
 }

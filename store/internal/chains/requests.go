@@ -40,7 +40,7 @@ func (c *Store) Revisit(publisher peer.ID) (request Revisit, ok bool, err error)
 
 // Revisits returns the publishers that have an unfinished request for all advertisements, or a backlog that a thaw has made due.
 func (c *Store) Revisits() ([]peer.ID, error) {
-	publishers := c.reader.Logs.Select(func(head *rows.LogHead) bool { return head.Refill })
+	publishers := c.reader.Logs.Refilling()
 	for publisher := range c.thawed.Range {
 		publishers = append(publishers, publisher.(peer.ID))
 	}
@@ -62,16 +62,10 @@ func (c *Store) ReapplyingOf() (map[peer.ID]bool, error) {
 			left[publisher] = true
 		}
 	}
-	for _, publisher := range c.reader.Logs.Select(func(head *rows.LogHead) bool { return head.Refill }) {
+	for _, publisher := range c.reader.Logs.Refilling() {
 		left[publisher] = false
 	}
 	return left, nil
-}
-
-// Reapplying returns the number of publishers that ReapplyingOf lists.
-func (c *Store) Reapplying() (int, error) {
-	left, err := c.ReapplyingOf()
-	return len(left), err
 }
 
 // RemoveProvider durably removes a provider's registry entry, extended providers and records, including relayed ones. It takes time in

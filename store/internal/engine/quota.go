@@ -272,12 +272,13 @@ func (q *quota) compactIfDue(ctx context.Context) error {
 // publish applies the limits to the results of measure, and grants a new budget. The caller holds q.measuring.
 func (q *quota) publish(f footprint, written int64) {
 	limits := q.limits.Load()
-	q.last.Store(&f)
-	var ledger int64
-	if f.usage() >= limits.Content/2 {
-		ledger = q.measureLedger()
+	before := q.last.Swap(&f)
+	switch {
+	case f.usage() < limits.Content/2:
+		q.ledger.Store(0)
+	case before == nil || before.tables != f.tables || q.ledger.Load() == 0:
+		q.ledger.Store(q.measureLedger())
 	}
-	q.ledger.Store(ledger)
 	q.noContent.Store(f.usage() >= limits.Content)
 	wasFull := q.wasFull.Swap(false) || q.full.Load()
 	staysFull := wasFull && q.noContent.Load()

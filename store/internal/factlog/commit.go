@@ -164,6 +164,9 @@ func (t *Tx) publish(needsUpkeep bool) {
 		delete(l.segments, number)
 	}
 	c.logs[t.publisher] = l
+	if l.head.Refill {
+		c.hasNoRefills.Store(false)
+	}
 	switch {
 	case needsUpkeep:
 		c.behind[t.publisher] = true

@@ -39,6 +39,7 @@ type Store struct {
 	interrupted []Arrival
 
 	segmentBytes atomic.Uint64 // see SetSegmentBytes
+	hasNoRefills atomic.Bool   // no log has LogHead.Refill set; written with the view lock held, for reading or writing
 
 	encoder rows.Encoder // guarded by the transaction lock
 }
@@ -117,6 +118,7 @@ func (c *Store) Load() error {
 	return c.s.WriteView(func() error {
 		c.interrupted = interrupted
 		c.logs, c.behind = logs, make(map[peer.ID]bool)
+		c.hasNoRefills.Store(false)
 		for publisher, l := range logs {
 			l.changes.since = c.s.LastBatch()
 			if l.needsUpkeep() {
@@ -159,6 +161,22 @@ func (c *Store) Head(publisher peer.ID) (head rows.LogHead) {
 		}
 	})
 	return head
+}
+
+// Refilling returns the publishers whose logs have LogHead.Refill set. Unlike Select, it is cheap while there are none.
+func (c *Store) Refilling() (publishers []peer.ID) {
+	c.s.ReadView(func() {
+		if c.hasNoRefills.Load() {
+			return
+		}
+		for publisher, l := range c.logs {
+			if l.head.Refill {
+				publishers = append(publishers, publisher)
+			}
+		}
+		c.hasNoRefills.Store(len(publishers) == 0)
+	})
+	return publishers
 }
 
 // Select returns the publishers whose log's summary matches. match must be quick, and must not call the store.

@@ -147,6 +147,9 @@ func wrapCorruption(err error) error {
 
 // isDamage reports whether err indicates corrupt or missing data, so that retrying the read would not help.
 func isDamage(err error) bool {
+	if err == errStopScan { // it ends most scans, and Pebble's test for corruption is slow
+		return false
+	}
 	return errors.Is(err, ErrCorrupt) || database.IsDamage(err)
 }
 

@@ -96,6 +96,10 @@ func (b *scanBuffers) readGroup(buckets *bucketReader, pages *pageReader, top ui
 	if b.inBuckets, end, err = buckets.read(b.inBuckets, top, slot, end); err != nil {
 		return 0, err
 	}
+	if len(b.inBuckets)+len(b.inPages) == 0 {
+		b.all = b.all[:0]
+		return end, nil
+	}
 	countBefore := func(ps []posting) int {
 		return sort.Search(len(ps), func(i int) bool { return slotOf(ps[i].suffix) >= end })
 	}

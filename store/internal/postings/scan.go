@@ -52,7 +52,9 @@ func (x *Index) AppendRecent(
 	defer turn.End()
 	next = Hash{byte(region + 1)}
 	err = x.forEachRecentGroup(from, minID, nil, func(top uint16, ps []posting, after Hash) error {
-		turn.Take()
+		if len(ps) > 0 { // most groups of a small index are empty
+			turn.Take()
+		}
 		for _, p := range ps {
 			next = hashOf(top, p.suffix)
 			if p.id < minID || next.compare(from) < 0 || !wantID(p.id) {
