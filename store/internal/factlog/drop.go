@@ -95,6 +95,7 @@ func (t *Tx) dropUnpromised(number uint32) {
 
 // continueDrop takes one step of the work that dropUnpromised has left.
 func (t *Tx) continueDrop(number uint32) {
+	t.Rows.NoteDrop()
 	if !t.discardReservations(number) {
 		return
 	}

@@ -14,6 +14,8 @@ const (
 	// reclaimShare is the share of garbage at which a pass is due. It trades space for write amplification: garbage is limited to this
 	// fraction, and the store is rewritten 1/reclaimShare times for each complete turnover of its content.
 	reclaimShare = 0.2
+	// droppedReclaimShare is the share after a drop. The pool drops segments to make room, and that is too rare to cause many passes.
+	droppedReclaimShare = 0.1
 	// fullReclaimShare is the share in a store that has reached its quota. Garbage should not cause a freeze, and a frozen store must
 	// free space before the log entries of further ads have used up the rest of the quota.
 	fullReclaimShare = 1.0 / 32
@@ -42,6 +44,7 @@ type storeUsage struct {
 	rowsBytes    uint64 // all rows, including the logs
 	minBytes     uint64 // the garbage that justifies an immediate pass
 	headroom     float64
+	hasDropped   bool
 	sincePass    time.Duration
 }
 
@@ -54,6 +57,9 @@ func (u storeUsage) isReclaimDue() bool {
 		least = min(least, max(minGarbageBytes, u.rowsBytes/smallPassDivisor))
 	}
 	share := min(max(u.headroom, fullReclaimShare), reclaimShare)
+	if u.hasDropped {
+		share = min(share, droppedReclaimShare)
+	}
 	return u.garbageBytes >= least && float64(u.garbageBytes) >= share*float64(u.garbageBytes+u.neededBytes)
 }
 
@@ -65,6 +71,7 @@ func estimateUsage(s *state.State, g *state.Garbage) storeUsage {
 		neededBytes:  counts.Postings*postingBytes + counts.Records*liveRecordBytes,
 		minBytes:     min(cmp.Or(s.Config.MinReclaim, minReclaim)*postingBytes, uint64(s.Quota.StepBytes())),
 		headroom:     s.Quota.Headroom(),
+		hasDropped:   g.HasDropped.Load(),
 		sincePass:    time.Since(g.LastPass),
 	}
 	if u.garbageBytes >= minGarbageBytes { // measuring is too expensive for every idle store, and has no effect below that size

@@ -64,6 +64,7 @@ func reclaimPass(ctx context.Context, s *state.State, g *state.Garbage) error {
 	start := time.Now()
 	p := &pass{s: s, garbage: g}
 	listed := g.Listed.Load()
+	g.HasDropped.Store(false)
 	if err := p.deleteRemoved(ctx); err != nil {
 		return err
 	}

@@ -13,6 +13,8 @@ import (
 type Garbage struct {
 	// Listed is the number of removed records that no pass has examined. Transactions add to it with Tx.CountRemoved.
 	Listed atomic.Int64
+	// HasDropped is true if the store has dropped segments since the last pass started. Transactions set it with Tx.NoteDrop.
+	HasDropped atomic.Bool
 
 	// The other fields may be used only within SerializeReclaim.
 
@@ -22,6 +24,9 @@ type Garbage struct {
 
 // CountRemoved adds a record to Garbage.Listed when the transaction commits.
 func (t *Tx) CountRemoved() { t.After(func() { t.State.garbage.Listed.Add(1) }) }
+
+// NoteDrop sets Garbage.HasDropped when the transaction commits.
+func (t *Tx) NoteDrop() { t.After(func() { t.State.garbage.HasDropped.Store(true) }) }
 
 // SerializeReclaim runs a reclaim pass, after waiting for any other pass to finish.
 func (s *State) SerializeReclaim(pass func(*Garbage) error) error {
