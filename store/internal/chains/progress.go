@@ -117,6 +117,18 @@ func (c *Store) report(t *state.Tx, publisher peer.ID, head *rows.LogHead, added
 	}
 }
 
+// ForgetCheckpoint clears the checkpoint that a former holder still has while its new log is empty. The pool takes an owner's checkpoint as
+// evidence of a replica.
+func ForgetCheckpoint(c *Store, publisher peer.ID) error {
+	return c.s.Change("reset the progress of", publisher, func(t *state.Tx) error {
+		if c.reader.Logs.Head(publisher).Ads == 0 {
+			w := &t.ChangePublisher(publisher).Progress
+			w.Mark, w.MarkTime, w.Height, w.Above = rows.AdRef{}, time.Now().Round(0), 0, 0
+		}
+		return nil
+	})
+}
+
 // Refresh derives the progress of the publishers that have a backlog again. It must be called after each change of which content the
 // store accepts.
 func Refresh(c *Store) error {

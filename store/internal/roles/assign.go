@@ -80,7 +80,11 @@ func (c *Store) Own(publishers []peer.ID) []error {
 	errs := make([]error, len(publishers))
 	var owned []peer.ID
 	for i, publisher := range publishers {
-		if errs[i] = c.reader.Logs.OwnSoon(publisher); errs[i] == nil {
+		errs[i] = c.reader.Logs.OwnSoon(publisher)
+		if errs[i] == nil && c.s.Known(publisher).Assignment.Role == rows.RoleHolder {
+			errs[i] = chains.ForgetCheckpoint(c.chains, publisher)
+		}
+		if errs[i] == nil {
 			owned = append(owned, publisher)
 		}
 	}
