@@ -105,6 +105,12 @@ func (t *tally) unfilledOf(plan placement.Plan) Unfilled {
 			u.Bytes += int64(plan.ShortBytes[i])
 		}
 	}
+	for p, bytes := range plan.UnplacedLogs {
+		if !t.pinned[p] {
+			u.Publishers++
+			u.Bytes += int64(bytes)
+		}
+	}
 	return u
 }
 

@@ -46,6 +46,7 @@ func (pl *planner) planOwners(publisher peer.ID) (owners []*Member) {
 	}
 	if len(owners) < q.Members || !hasRoom(owners[len(owners)-1]) {
 		pl.plan.Cramped = append(pl.plan.Cramped, publisher)
+		pl.noteUnplacedLog(publisher, logBytes, filter(owners, hasRoom))
 	}
 
 	newcomers := filter(owners, func(m *Member) bool { return !slices.Contains(pl.reporting[publisher], m) })
@@ -60,6 +61,23 @@ func (pl *planner) planOwners(publisher peer.ID) (owners []*Member) {
 		}
 	}
 	return owners
+}
+
+// noteUnplacedLog adds a cramped publisher to Plan.UnplacedLogs if the size of its log is the obstacle. fit are its owners with room.
+func (pl *planner) noteUnplacedLog(publisher peer.ID, logBytes uint64, fit []*Member) {
+	tooSmall := filter(pl.staying, func(m *Member) bool {
+		isTaken := slices.ContainsFunc(fit, func(owner *Member) bool { return owner == m || m.Zone != "" && owner.Zone == m.Zone })
+		return !isTaken && m.accepts(0) && !m.fitsLog(logBytes) && pl.Policy.Allows(m.ID, publisher)
+	})
+	if len(tooSmall) == 0 || slices.ContainsFunc(tooSmall, func(m *Member) bool { return pl.isEmpty[m] }) {
+		return
+	}
+	pl.plan.UnplacedLogs[publisher] = logBytes
+	for _, owner := range fit {
+		if owner.Zone != "" {
+			pl.plan.KeptIn[owner.Zone] = true
+		}
+	}
 }
 
 // toleratedLag is the number of entries by which an owner may seem to be behind, because its report is older than another.

@@ -48,7 +48,9 @@ type Plan struct {
 	Short    []peer.ID
 	// ShortBytes has the part of Unplaced for each element of Short.
 	ShortBytes []uint64
-	// KeptIn has the zones that have one of those segments already.
+	// UnplacedLogs has the size of the logs of Cramped that members with some room cannot take, but an empty one might.
+	UnplacedLogs map[peer.ID]uint64
+	// KeptIn has the zones that have one of those segments or logs already.
 	KeptIn map[string]bool
 }
 
@@ -56,9 +58,11 @@ type Plan struct {
 func (p *Pool) Plan(publishers []peer.ID) Plan {
 	pl := &planner{
 		Pool:    &Pool{Members: slices.Clone(p.Members), Policy: p.Policy, StaysPut: p.StaysPut},
-		plan:    Plan{Owners: make(map[peer.ID][]peer.ID, len(publishers)), KeptIn: make(map[string]bool)},
 		sources: make(map[[2]peer.ID]bool),
 	}
+	pl.plan.Owners = make(map[peer.ID][]peer.ID, len(publishers))
+	pl.plan.UnplacedLogs = make(map[peer.ID]uint64)
+	pl.plan.KeptIn = make(map[string]bool)
 	pl.index(len(publishers))
 	if p.Policy == nil {
 		owned := make(map[peer.ID]int)
