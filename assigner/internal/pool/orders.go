@@ -10,6 +10,7 @@ import (
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
+	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/assigner/internal/plan"
 	"github.com/signpost-index/signpost/internal/base/wait"
 	"github.com/signpost-index/signpost/internal/cluster/roleops"
@@ -57,6 +58,8 @@ func (reg *Registry) censusOf(c plan.Census) *roleops.Census {
 		}
 		if role := n.facts.Role(c.Publisher); role != nil && role.Log != nil {
 			member := roleops.LostMember{ID: lost.ID, Remains: role.Log.Remains, HasUnknownItems: lost.HasUnknownItems}
+			isOutdated := n.facts.Node.Started.IsZero() // the role is not from a poll
+			member.WasReading = role.Log.Duty != placement.Follow || isOutdated && role.Role == admin.RoleOwner
 			census.Lost = append(census.Lost, member)
 		}
 	}

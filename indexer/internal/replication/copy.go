@@ -55,8 +55,7 @@ type sourceState struct {
 // batch is the segments of one copy.
 type batch struct {
 	source     peer.ID
-	url        string
-	connection context.Context // of the link to the source
+	url        string // empty if the source is not to be tried now
 	segments   []store.CopySegment
 	publishers []peer.ID // sorted
 	items      int
@@ -111,7 +110,7 @@ func (c *copier) nextBatch() (largest *batch) {
 				batches[source] = b
 			}
 			isFull := b.items > 0 && b.items+int(order.Items) > c.m.cfg.CopyItems
-			if b.connection == nil || isFull || c.m.leavesToStream(publisher, order) {
+			if b.url == "" || isFull || c.m.leavesToStream(publisher, order) {
 				continue
 			}
 			b.segments, b.items = append(b.segments, store.CopySegment{Publisher: publisher, ID: order.Segment}), b.items+int(order.Items)
@@ -127,18 +126,22 @@ func (c *copier) nextBatch() (largest *batch) {
 	return largest
 }
 
-// newBatch returns an empty batch. It has no connection if the source is not to be tried now.
+// newBatch returns an empty batch.
 func (c *copier) newBatch(source peer.ID) *batch {
-	b := &batch{source: source}
 	if state := c.sources[source]; state != nil && time.Now().Before(state.notBefore) {
-		return b
+		return &batch{source: source}
 	}
-	c.m.mu.Lock()
-	defer c.m.mu.Unlock()
-	if l := c.m.links[source]; l != nil {
-		b.url, b.connection = l.route, l.connection
+	return &batch{source: source, url: c.m.connectedRoute(source)}
+}
+
+// connectedRoute returns the base URL through which this member is following another, or "" if it is not connected.
+func (m *Member) connectedRoute(member peer.ID) string {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if l := m.links[member]; l != nil && l.isConnected {
+		return l.route
 	}
-	return b
+	return ""
 }
 
 // leavesToStream reports whether an owner should not copy a segment yet. It first needs the log, and may then get the items without a scan.
@@ -158,7 +161,15 @@ func (c *copier) copy(ctx context.Context, b *batch) error {
 	m := c.m
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	defer context.AfterFunc(b.connection, cancel)()
+	var isReceiving atomic.Bool
+	go func() {
+		// On a slow network, the copy itself can delay the source's heartbeats. A lost link therefore ends only a copy that gets nothing.
+		for wait.For(ctx, silenceLimit) {
+			if !isReceiving.Swap(false) && m.connectedRoute(b.source) != b.url {
+				cancel()
+			}
+		}
+	}()
 
 	progress := admin.Copy{From: b.source, To: m.cfg.Self, Publishers: len(b.publishers), Bytes: b.bytes, Since: time.Now().UTC()}
 	c.progress.Store(new(progress))
@@ -172,10 +183,11 @@ func (c *copier) copy(ctx context.Context, b *batch) error {
 		return err
 	}
 	defer m.renewWants(b.publishers...) // a holder's cursor may have moved back, and an owner can get further items from the stream
-	source := remoteSource{m: m, url: b.url, received: func(postings int, next store.Hash) {
+	source := remoteSource{m: m, url: b.url, arrived: func() { isReceiving.Store(true) }}
+	source.received = func(postings int, next store.Hash) {
 		advance(&progress, postings, next)
 		c.progress.Store(new(progress))
-	}}
+	}
 	return m.cfg.Store.Copies.Copy(ctx, source, b.segments)
 }
 

@@ -30,7 +30,7 @@ func (l *link) detour(attempt int) string {
 	defer l.m.mu.Unlock()
 	var urls []string
 	for _, other := range l.m.links {
-		if other.connection != nil && other.route == other.url {
+		if other.isConnected && other.route == other.url {
 			urls = append(urls, other.url)
 		}
 	}
@@ -62,7 +62,7 @@ func (m *Member) routeTo(member peer.ID) string {
 	switch l := m.links[member]; {
 	case l == nil:
 		return ""
-	case l.connection != nil:
+	case l.isConnected:
 		return l.route
 	default:
 		return l.url
@@ -74,7 +74,7 @@ func (m *Member) serveDetour(w http.ResponseWriter, r *http.Request) {
 	member, _ := userinput.PeerID(r.PathValue("member")) // no link has the empty ID
 	base := ""
 	m.mu.Lock()
-	if l := m.links[member]; l != nil && l.connection != nil && l.route == l.url {
+	if l := m.links[member]; l != nil && l.isConnected && l.route == l.url {
 		base = l.url
 	}
 	m.mu.Unlock()

@@ -135,7 +135,8 @@ func (m *Member) decide(c *chain, standing *placement.Standing) (isFollowed bool
 	for id, l := range m.links {
 		if log := l.logs[publisher]; log != nil {
 			other := placement.Candidate{ID: id, Standing: log.offer.Standing}
-			other.IsStuck = other.IsStuck && time.Since(log.stuckSince) >= helpPause
+			isHelping := c.offer.Standing.Duty == placement.Help
+			other.IsStuck = other.IsStuck && !log.awaitsHelpPause && (log.isCurrent || isHelping)
 			others = append(others, other)
 			isCurrent = isCurrent && log.isCurrent
 		}

@@ -25,8 +25,8 @@ const (
 	retryPause = 500 * time.Millisecond
 	// startingFor is how long an owner that has just offered a log is expected to become ready.
 	startingFor = time.Second
-	// helpPause is how long an owner waits before it helps a stuck reader. The reader's last entries arrive after its offer, and the
-	// helper would otherwise fetch their items again.
+	// helpPause is how long a stuck reader needs to make its last entries durable. Another owner then asks for them before it helps,
+	// because it would otherwise fetch their items again.
 	helpPause = 500 * time.Millisecond
 )
 
@@ -40,13 +40,13 @@ type link struct {
 
 	// isKnown is true once the other member has listed its logs, or the attempt to connect has failed.
 	isKnown bool
-	// connection is nil unless the other member has listed its logs. It ends with the connection.
-	connection context.Context
-	route      string // the base URL of that connection; see detour.go
-	logs       map[peer.ID]*offeredLog
-	unsent     map[peer.ID]bool // the publishers that need a new want
-	hints      map[peer.ID]hint
-	lastNumber uint64
+	// isConnected is true from when the other member has listed its logs until the connection ends.
+	isConnected bool
+	route       string // the base URL of that connection; see detour.go
+	logs        map[peer.ID]*offeredLog
+	unsent      map[peer.ID]bool // the publishers that need a new want
+	hints       map[peer.ID]hint
+	lastNumber  uint64
 }
 
 // offeredLog is a log of the member at the other end of a link.
@@ -56,8 +56,8 @@ type offeredLog struct {
 	// number and cursor are those of the want that awaits its update. The number is 0 if there is none.
 	number uint64
 	cursor store.StreamCursor
-	// stuckSince is when the offers started to have Standing.IsStuck.
-	stuckSince time.Time
+	// awaitsHelpPause is true for helpPause after the offers have started to have Standing.IsStuck.
+	awaitsHelpPause bool
 	// isCurrent is true if the last update has left nothing to get.
 	isCurrent bool
 }
@@ -122,8 +122,9 @@ func (l *link) disconnect() (wasConnected bool) {
 	for publisher := range l.logs {
 		l.m.reconsider(publisher)
 	}
-	wasConnected = l.connection != nil
-	l.isKnown, l.connection, l.logs, l.unsent, l.hints = true, nil, nil, nil, nil
+	wasConnected = l.isConnected
+	l.isKnown, l.isConnected = true, false
+	l.logs, l.unsent, l.hints = nil, nil, nil
 	return wasConnected
 }
 
@@ -151,9 +152,10 @@ func (l *link) follow(ctx context.Context, route string) error {
 	if route != l.url {
 		helpers.Go(func() { cancel(l.awaitDirectRoute(ctx)) })
 	}
-	for messages := newDecoder(conn); ; {
+	resetSilence := func() { silence.Reset(silenceLimit) }
+	for messages := newDecoder(watchedReader{conn, resetSilence}); ; {
 		var message ownerMessage
-		silence.Reset(silenceLimit)
+		resetSilence()
 		err := messages.decode(&message)
 		silence.Stop()
 		if err == nil {

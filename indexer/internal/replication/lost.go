@@ -13,6 +13,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/indexer/internal/apiform"
 	"github.com/signpost-index/signpost/internal/base/userinput"
 	"github.com/signpost-index/signpost/internal/cluster/roleops"
 	"github.com/signpost-index/signpost/internal/content/facts"
@@ -36,17 +37,19 @@ func (m *Member) noteReplacement(cs *census) {
 	if !isAll {
 		return
 	}
-	// A holder has fetched nothing, so it is excused by what the lost owners have failed to fetch.
+	// A lost reader may have fetched anything since its last report, unless it had failed to. Other members have fetched nothing.
 	var excused []uint64
 	for _, member := range lost {
 		excused = append(excused, member.Remains.Failing...)
 	}
-	if slices.ContainsFunc(failing, func(ad uint64) bool { return !slices.Contains(excused, ad) }) {
-		return
-	}
+	isExcused := !slices.ContainsFunc(failing, func(ad uint64) bool { return !slices.Contains(excused, ad) })
 	var r replacement
 	for _, member := range lost {
-		if !member.HasUnknownItems || m.hasReadSameChain(publisher, member.Remains) {
+		isReplaced := isExcused || !member.WasReading
+		if member.HasUnknownItems {
+			isReplaced = isExcused && m.hasReadSameChain(publisher, member.Remains) || m.hasSameItems(publisher, member.Remains)
+		}
+		if isReplaced {
 			r.members = append(r.members, member.ID)
 		}
 	}
@@ -67,6 +70,28 @@ func (m *Member) hasReadSameChain(publisher peer.ID, lost roleops.Remains) bool 
 	}
 	known, err := m.cfg.Store.InChain(publisher, checkpoint)
 	return known && err == nil
+}
+
+// hasSameItems reports whether the log has as many items as a lost one had at the same head. The advertisements that cannot be read again,
+// on an abandoned branch or in a gap, then have no items that are missing.
+func (m *Member) hasSameItems(publisher peer.ID, lost roleops.Remains) bool {
+	reader := m.cfg.Store.Reader
+	if lost.Items == 0 || apiform.CID(reader.Reading(publisher).Newest) != lost.Checkpoint || reader.Work(publisher).Unstored > 0 {
+		return false
+	}
+	report, err := m.logs.Report(publisher)
+	return err == nil && liveItems(report) == lost.Items
+}
+
+// liveItems returns the number of live items in an owner's log, or 0 if some are duplicates.
+func liveItems(report segment.Report) (items uint64) {
+	if report.HasDuplicates {
+		return 0
+	}
+	for _, h := range report.Segments {
+		items += uint64(h.LiveItems)
+	}
+	return items
 }
 
 // unreadable returns the value of roleops.Remains.Unreadable.

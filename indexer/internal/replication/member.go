@@ -155,7 +155,7 @@ func (m *Member) Run(ctx context.Context) error {
 	wg.Go(func() { m.copier.run(ctx) })
 	wg.Go(func() { (&dropper{m: m}).run(ctx) })
 	wg.Go(func() { (&consulter{m: m}).run(ctx) })
-	for ok := true; ok; ok = wait.Or(ctx, heartbeat, m.linkSoon) {
+	for ok := true; ok; ok = wait.Or(ctx, wait.Aligned(heartbeat), m.linkSoon) {
 		m.cfg.Store.Stream.SetSegmentBytes(m.segmentBytes())
 		m.updateLinks(ctx, &wg)
 	}
@@ -390,6 +390,9 @@ func (m *Member) Describe(role *admin.PublisherRole) error {
 	}
 	m.mu.Unlock()
 	log.Remains = roleops.Remains{Checkpoint: apiform.CID(reading.Checkpoint), Unreadable: m.unreadable(publisher)}
+	if reading.Checkpoint == reading.Newest && !m.logs.Head(publisher).IsConverted {
+		log.Remains.Items = liveItems(report)
+	}
 	if !work.IsDone() {
 		log.Remains.Failing, _ = m.failingAds(publisher)
 	}
@@ -407,6 +410,9 @@ func (m *Member) Describe(role *admin.PublisherRole) error {
 
 // AwaitsItems reports whether the indexer has recent entries of a publisher whose items it does not have.
 func (m *Member) AwaitsItems(publisher peer.ID, since time.Time) bool {
+	if m.role(publisher) == store.RoleOwner && m.logs.Head(publisher).IsHolder {
+		return true // its role is changing, and a holder does not know which items exist
+	}
 	for _, s := range m.logs.Segments(publisher) {
 		if s.Have < s.Live.Last && s.LastTime >= segment.TimeOf(since) {
 			return true

@@ -29,7 +29,7 @@ func (l *link) receive(ctx context.Context, message *ownerMessage) error {
 			return fmt.Errorf("indexer %s responds at its address", message.Listed)
 		}
 		l.m.mu.Lock()
-		l.isKnown, l.connection = true, ctx
+		l.isKnown, l.isConnected = true, true
 		l.m.reconsiderAll()
 		l.m.mu.Unlock()
 		wait.Wake(l.m.copySoon)
@@ -59,9 +59,9 @@ func (l *link) noteOffer(o offer) error {
 	case o.IsEnded:
 		delete(l.logs, o.Publisher)
 	case log != nil && log.offer.IsUnnamed == o.IsUnnamed:
-		if o.Standing.IsStuck && !log.offer.Standing.IsStuck {
-			log.stuckSince = time.Now()
-			time.AfterFunc(helpPause, func() { m.ActivityChanged(o.Publisher) })
+		if o.Standing.IsStuck && !log.offer.Standing.IsStuck && !log.awaitsHelpPause {
+			log.awaitsHelpPause = true
+			time.AfterFunc(helpPause, func() { l.prepareToHelp(o.Publisher, log) })
 		}
 		log.offer, log.offered = o, time.Now()
 	case len(l.logs) == maxPublishers:
@@ -77,6 +77,17 @@ func (l *link) noteOffer(o offer) error {
 		m.reconsider(o.Publisher)
 	}
 	return nil
+}
+
+// prepareToHelp asks a stuck owner for the rest of its log. The response causes an election.
+func (l *link) prepareToHelp(publisher peer.ID, log *offeredLog) {
+	l.m.mu.Lock()
+	defer l.m.mu.Unlock()
+	log.awaitsHelpPause = false
+	if log.offer.Standing.IsStuck {
+		log.isCurrent = false
+		l.renew(publisher)
+	}
 }
 
 // hadRoom reports whether the other member had room for a publisher according to its last offer.

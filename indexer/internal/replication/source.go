@@ -2,7 +2,6 @@ package replication
 
 import (
 	"context"
-	"encoding/binary"
 	"encoding/gob"
 	"errors"
 	"fmt"
@@ -16,11 +15,6 @@ import (
 
 // maxScans limits the copies that a member serves concurrently. Each of them scans its index.
 const maxScans = 4
-
-const (
-	hashBytes    = len(store.Hash{})
-	postingBytes = hashBytes + 8
-)
 
 // serveScan sends the postings of some items.
 func (m *Member) serveScan(w http.ResponseWriter, r *http.Request) {
@@ -51,10 +45,7 @@ func (m *Member) serveScan(w http.ResponseWriter, r *http.Request) {
 	}
 	var frame scanFrame
 	err := m.cfg.Store.Copies.Postings(r.Context(), request.Ranges, request.From, func(page []store.ItemPosting, next store.Hash) error {
-		frame.Postings, frame.Next = frame.Postings[:0], next
-		for _, p := range page {
-			frame.Postings = binary.BigEndian.AppendUint64(append(frame.Postings, p.Hash[:]...), p.ID)
-		}
+		frame.Postings, frame.Next = encodePostings(frame.Postings[:0], page), next
 		return send(&frame)
 	})
 	if err != nil {
@@ -66,7 +57,9 @@ func (m *Member) serveScan(w http.ResponseWriter, r *http.Request) {
 type remoteSource struct {
 	m   *Member
 	url string
-	// received is called after each page of postings, with their number and the hash at which the scan continues. It may be nil.
+	// arrived is called whenever bytes of postings arrive. received is called after each page of them, with their number and the hash at
+	// which the scan continues. Both may be nil.
+	arrived  func()
 	received func(postings int, next store.Hash)
 }
 
@@ -97,7 +90,13 @@ func (s remoteSource) Postings(
 	}
 	defer body.Close()
 	var page []store.ItemPosting
-	for frames, more := newDecoder(body), true; more; {
+	frames := newDecoder(watchedReader{body, func() {
+		stall.Reset(stallTimeout)
+		if s.arrived != nil {
+			s.arrived()
+		}
+	}})
+	for more := true; more; {
 		var frame scanFrame
 		stall.Reset(stallTimeout)
 		err := frames.decode(&frame)
@@ -127,11 +126,6 @@ func (f *scanFrame) appendPostings(page []store.ItemPosting) ([]store.ItemPostin
 		return nil, store.ErrSegmentGone
 	case f.Error != "":
 		return nil, fmt.Errorf("the source has failed: %s", api.PlainText(f.Error, maxText))
-	case len(f.Postings)%postingBytes != 0:
-		return nil, fmt.Errorf("the source has sent %d bytes of postings: %w", len(f.Postings), store.ErrInvalid)
 	}
-	for b := f.Postings; len(b) > 0; b = b[postingBytes:] {
-		page = append(page, store.ItemPosting{Hash: store.Hash(b), ID: binary.BigEndian.Uint64(b[hashBytes:])})
-	}
-	return page, nil
+	return decodePostings(page, f.Postings)
 }

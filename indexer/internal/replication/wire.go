@@ -39,7 +39,7 @@ const (
 	// maxAddrs limits the addresses of a publisher that are taken from another member.
 	maxAddrs = 8
 
-	// An owner sends a message at least once per heartbeat. A follower closes the connection after silenceLimit without one, which is
+	// An owner sends a message at least once per heartbeat. A follower closes the connection after silenceLimit without a byte, which is
 	// therefore how long a reader can hang before another owner takes over.
 	heartbeat    = 2 * time.Second
 	silenceLimit = 6 * time.Second
@@ -126,10 +126,24 @@ type scanRequest struct {
 
 // scanFrame is one page of a scan, or the error that has ended it.
 type scanFrame struct {
-	Postings []byte // hashes, each followed by a big-endian ID of 8 bytes
+	Postings []byte // see encodePostings
 	Next     store.Hash
 	Error    string
 	IsGone   bool
+}
+
+// watchedReader calls a function whenever bytes arrive. On a slow network, a whole message can take longer than any timeout.
+type watchedReader struct {
+	io.Reader
+	arrived func()
+}
+
+func (r watchedReader) Read(p []byte) (int, error) {
+	n, err := r.Reader.Read(p)
+	if n > 0 {
+		r.arrived()
+	}
+	return n, err
 }
 
 var errTooLarge = errors.New("a message from another member exceeds the size limit")

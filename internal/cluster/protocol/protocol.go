@@ -21,7 +21,7 @@ import (
 
 // Number identifies the messages between members. Increase it with any change that a member of the previous release would
 // misunderstand, and add the upgrade step to the changelog.
-const Number = "2"
+const Number = "3"
 
 const (
 	// Header carries the sender's Number in a request, and the server's in the response to such a request.

@@ -64,6 +64,8 @@ type LostMember struct {
 	Remains Remains
 	// HasUnknownItems is true if the member had items whose entries the reader does not have.
 	HasUnknownItems bool `json:",omitzero"`
+	// WasReading is true if the member was fetching the chain itself.
+	WasReading bool `json:",omitzero"`
 }
 
 // Remains describes the chain as a member last knew it. Assigners pass it on, and only a reader interprets it.
@@ -72,6 +74,8 @@ type Remains struct {
 	Checkpoint string `json:",omitempty"`
 	// Unreadable grows whenever the log gets items that reading the chain again would not bring back.
 	Unreadable uint64 `json:",omitzero"`
+	// Items is the number of live items in the log at the checkpoint. It is 0 if that number cannot be compared with another log's.
+	Items uint64 `json:",omitzero"`
 	// Failing has fingerprints of a few advertisements that the member has failed to fetch. A reader need not wait for those.
 	Failing []uint64 `json:",omitempty"`
 }
