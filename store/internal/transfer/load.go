@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/signpost-index/signpost/store/internal/engine"
 	"github.com/signpost-index/signpost/store/internal/factlog"
 	"github.com/signpost-index/signpost/store/internal/postings"
 	"github.com/signpost-index/signpost/store/internal/rows"
@@ -137,13 +138,26 @@ func (l *loader) noteProgress(next postings.Hash) error {
 }
 
 // save records for each range that postings are durable. It must run without truncation, so that no snapshot of the store has that record
-// without the postings.
+// without the postings. A segment that has been abandoned or withdrawn fails alone, because the others would need another scan.
 func (l *loader) save(change func(*factlog.Tx, Range)) error {
+	remaining := 0
 	for _, r := range l.ranges {
+		if l.ended[r.Segment] != nil {
+			continue
+		}
 		err := l.s.UpdateWithoutWaiting(l.transaction(r.Segment, func(t *factlog.Tx) { change(t, r) }))
-		if err != nil {
+		switch {
+		case err == nil:
+			remaining++
+		case errors.Is(err, factlog.ErrUnwanted), errors.Is(err, factlog.ErrBusy), errors.Is(err, engine.ErrConflict):
+			l.ended[r.Segment] = err
+		default:
 			return fmt.Errorf("%s: %w", r.Segment, err)
 		}
+	}
+	if remaining == 0 && len(l.ranges) > 0 && !l.isComplete {
+		first := l.ranges[0].Segment
+		return fmt.Errorf("%s: %w", first, l.ended[first])
 	}
 	return nil
 }

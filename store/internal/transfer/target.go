@@ -29,14 +29,15 @@ func New(logs *factlog.Store) *Store {
 // Copy copies the items that a source has of some segments, beyond those that the store has. The items are durable when it returns nil.
 // An unfinished copy of a segment is completed instead of extended, or abandoned if the source cannot complete it.
 //
-// A segment that fails does not stop the others, unless it does so during the scan. Its error wraps ErrGone, factlog.ErrUnwanted, or
-// factlog.ErrBusy, which includes that another call is copying it. Copy returns engine.ErrFrozen if the store accepts no content.
+// A segment that fails does not stop the others, unless the source drops it during the scan. Its error wraps ErrGone, factlog.ErrUnwanted,
+// engine.ErrConflict if it was abandoned, or factlog.ErrBusy, which includes that another call is copying it. Copy returns engine.ErrFrozen
+// if the store accepts no content.
 func (c *Store) Copy(ctx context.Context, source Source, segments []Segment) error {
 	incarnation, err := c.currentIncarnation()
 	if err != nil {
 		return err
 	}
-	j := &job{Store: c, source: source, incarnation: incarnation}
+	j := &job{Store: c, source: source, incarnation: incarnation, ended: make(map[Segment]error)}
 	var errs []error
 	try := func(s Segment, err error) bool {
 		if err != nil {
@@ -59,12 +60,14 @@ func (c *Store) Copy(ctx context.Context, source Source, segments []Segment) err
 		return errors.Join(append(errs, fmt.Errorf("copy postings: %w", err))...)
 	}
 	for _, s := range started {
-		try(s, j.show(ctx, s))
+		if try(s, j.ended[s]) {
+			try(s, j.show(ctx, s))
+		}
 	}
 	return errors.Join(append(errs, j.write(c.s.Syncer.Sync))...)
 }
 
-// Abandon ends the unfinished copy of a segment, if there is one, and frees its postings. A running Copy then fails.
+// Abandon ends the unfinished copy of a segment, if there is one, and frees its postings. A running Copy then fails for that segment.
 func (c *Store) Abandon(s Segment) error {
 	_, err := c.logs.Update("abandon the copy of a segment of", s.Publisher, func(t *factlog.Tx) error {
 		t.AbandonCopy(s.ID)
@@ -102,6 +105,7 @@ type job struct {
 	*Store
 	source      Source
 	incarnation uint64
+	ended       map[Segment]error // the segments whose copy the store has ended during the scan
 }
 
 // write runs fn as a write operation. It fails if the store has recovered from a failure, which may have undone the job's earlier writes.

@@ -158,6 +158,24 @@ func TestCopyResumesFromAnotherSourceAfterAPowerLoss(t *testing.T) {
 	}
 }
 
+func TestAbandonedSegmentDoesNotWasteTheScan(t *testing.T) {
+	source, target := open(t, vfs.NewCrashableMem()), open(t, vfs.NewCrashableMem())
+	segments := source.store(sample)
+	watched := &watchedSource{Source: source, beforePage: func(sent uint64) error {
+		if sent > sample.multihashes()/2 {
+			storetest.Must(t, target.Abandon(segments[0]))
+		}
+		return target.s.Index.Flush(t.Context())
+	}}
+	if err := target.Copy(t.Context(), watched, segments); !errors.Is(err, engine.ErrConflict) {
+		t.Errorf("got %v, want %v for the abandoned segment", err, engine.ErrConflict)
+	}
+	target.finishUpkeep(segments[0])
+	if got, want := target.countFound(sample), (sample.publishers-1)*sample.ads*sample.size; got != want {
+		t.Errorf("the target finds %d multihashes, want the %d of the other segments", got, want)
+	}
+}
+
 // TestSourceDropsDuringTheScan lets the source get the segment back before the scan continues, so that its report is as before.
 func TestSourceDropsDuringTheScan(t *testing.T) {
 	origin, source, target := open(t, vfs.NewCrashableMem()), open(t, vfs.NewCrashableMem()), open(t, vfs.NewCrashableMem())
