@@ -27,3 +27,6 @@ var (
 	ErrSegmentGone = transfer.ErrGone
 	ErrUnwanted    = factlog.ErrUnwanted
 )
+
+// ItemBytes returns the size that reports estimate for a number of items with the given total of multihashes.
+func ItemBytes(items, multihashes uint64) uint64 { return factlog.StoredBytes(items, multihashes) }

@@ -108,6 +108,8 @@ type NodeStatus struct {
 	QuotaBytes  int64 `json:",omitzero"`
 	// SegmentRoom is the size of the segments that the indexer can still copy, as reports estimate it, or -1 if there is no limit.
 	SegmentRoom int64 `json:",omitzero"`
+	// SegmentBytes is the same estimate for the segments that it has. They take less space if they share multihashes.
+	SegmentBytes int64 `json:",omitzero"`
 	// SecretID is a fingerprint of the index secret with which a pool member copies segments, or "none". Other indexers omit it.
 	SecretID string `json:",omitempty"`
 	// QuotaUsage is the usage of the quota that is compared with FreezePercent. It includes the space that is reserved for

@@ -55,10 +55,47 @@ func (ctl *Controller) capacityOf(members []pool.Seen, afterGrowth bool) capacit
 	}
 	outcome := ctl.Pool.Planner.Outcome()
 	p.TakenZones = outcome.TakenZones
-	unfilled := outcome.Unfilled
-	unfilled.Bytes = int64(float64(unfilled.Bytes) * usagePerByte(members))
+	unfilled := beyondRoom(outcome.Unfilled, usagePerByte(members)*storedPerEstimate(members), p.Indexers)
 	p.Unplaced = unplacedParts(unfilled, p.Indexers)
 	return p
+}
+
+// maxOverestimate is the factor by which the planner may take content to be larger than it is.
+const maxOverestimate = 8
+
+// beyondRoom returns the part of the unfilled content that needs further machines, with its size multiplied by scale. The planner's
+// estimates are cautious, so it fills a machine with several copies in turn. Until it has finished, the real room counts.
+func beyondRoom(unfilled plan.Unfilled, scale float64, members []capacity.Indexer) plan.Unfilled {
+	if unfilled.Copying == 0 || unfilled.Bytes > maxOverestimate*unfilled.Copying {
+		unfilled.Bytes = int64(float64(unfilled.Bytes) * scale)
+		return unfilled
+	}
+	missing := int64(float64(unfilled.Bytes+unfilled.Copying) * scale)
+	for _, ix := range members {
+		if ix.Ingests {
+			missing -= ix.Room
+		}
+	}
+	if missing <= 0 {
+		return plan.Unfilled{}
+	}
+	unfilled.Bytes = min(missing, int64(float64(unfilled.Bytes)*scale))
+	return unfilled
+}
+
+// storedPerEstimate returns the ratio of the size of the members' stores to the estimate in their reports, but at most 1.
+func storedPerEstimate(members []pool.Seen) float64 {
+	var stored, estimated int64
+	for _, m := range members {
+		if m.Facts != nil && m.Facts.Node.SegmentBytes > 0 {
+			stored += m.Facts.Node.StoredBytes
+			estimated += m.Facts.Node.SegmentBytes
+		}
+	}
+	if stored >= estimated {
+		return 1
+	}
+	return float64(stored) / float64(estimated)
 }
 
 // hasActivePublisher reports whether some member has a role for a publisher, and does not hide it because it is unresponsive.

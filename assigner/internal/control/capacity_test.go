@@ -6,6 +6,8 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/assigner/internal/capacity"
+	"github.com/signpost-index/signpost/assigner/internal/plan"
 	"github.com/signpost-index/signpost/assigner/internal/pool"
 )
 
@@ -30,5 +32,20 @@ func TestDrainCountsOnlyRoomThatIsLeftForIt(t *testing.T) {
 	}
 	if got := missingRoom([]pool.Seen{leaving, member("other", pool.StateDrained, 0)}, leaving); got != 60 {
 		t.Errorf("beside a drained member: got %d missing bytes, want 60", got)
+	}
+}
+
+func TestOnlyContentBeyondTheRealRoomNeedsMachines(t *testing.T) {
+	members := []capacity.Indexer{{Ingests: true, Room: 1000}, {Room: 50}}
+	for name, c := range map[string]struct{ unfilled, copying, want int64 }{
+		"nothing fits":             {unfilled: 600, want: 300},
+		"the rest will fit later":  {unfilled: 1200, copying: 600, want: 0},
+		"a part will fit later":    {unfilled: 2000, copying: 600, want: 300},
+		"the copies are unrelated": {unfilled: 600, copying: 10, want: 300},
+	} {
+		got := beyondRoom(plan.Unfilled{Publishers: 1, Bytes: c.unfilled, Copying: c.copying}, 0.5, members)
+		if got.Bytes != c.want || (got.Publishers > 0) != (c.want > 0) {
+			t.Errorf("%s: got %+v, want %d bytes", name, got, c.want)
+		}
 	}
 }

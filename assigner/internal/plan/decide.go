@@ -105,6 +105,11 @@ func (t *tally) unfilledOf(plan placement.Plan) Unfilled {
 			u.Bytes += int64(plan.ShortBytes[i])
 		}
 	}
+	for _, step := range plan.Steps {
+		if step.Verb == placement.Copy && u.Publishers > 0 {
+			u.Copying += int64(step.Bytes)
+		}
+	}
 	for p, bytes := range plan.UnplacedLogs {
 		if !t.pinned[p] {
 			u.Publishers++

@@ -269,6 +269,8 @@ type Wait struct {
 type Unfilled struct {
 	Publishers int
 	Bytes      int64 // an estimate
+	// Copying is the estimated size of the copies that the plan has. Once those are finished, their targets may have room for more.
+	Copying int64
 	// OtherZones lists the zones that already have a replica of one of those segments. The missing replica must go to a different zone.
 	OtherZones []string
 }

@@ -29,6 +29,7 @@ func (o *Operator) Node(ctx context.Context) (admin.NodeStatus, error) {
 	s.AwaySeconds = o.cfg.AwayFor().Seconds()
 	if o.cfg.Member != nil {
 		s.Copies, s.Finished, s.SegmentRoom = o.cfg.Member.Copies(), o.cfg.Member.Finished(), o.cfg.Member.Room()
+		s.SegmentBytes = o.cfg.Member.Bytes()
 	}
 	s.SecretID = o.cfg.SecretID
 	s.Following = o.cfg.Follower.Status()

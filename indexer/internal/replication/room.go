@@ -1,6 +1,9 @@
 package replication
 
-import "github.com/signpost-index/signpost/internal/replicas/placement"
+import (
+	"github.com/signpost-index/signpost/internal/replicas/placement"
+	"github.com/signpost-index/signpost/store"
+)
 
 const (
 	// segmentsPerMachine is the number of complete segments that fill a machine. A segment is the unit in which content moves.
@@ -18,6 +21,12 @@ func (m *Member) Room() int64 {
 		return -1
 	}
 	return placement.RoomWithin(max(space.Room-space.Capacity()/segmentsPerMachine*reservedSegments, 0))
+}
+
+// Bytes returns the value of admin.NodeStatus.SegmentBytes.
+func (m *Member) Bytes() int64 {
+	counts, _ := m.cfg.Store.Counts() // an unusable store has no content
+	return int64(store.ItemBytes(counts.Records, counts.Postings))
 }
 
 // segmentBytes returns the size at which a segment is sealed, or 0 for the store's default.
