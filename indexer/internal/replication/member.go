@@ -138,7 +138,8 @@ func (m *Member) Run(ctx context.Context) error {
 		observer.IndexerStarted(m.cfg.Store.Reader.ItemsOf)
 	}
 	var wg sync.WaitGroup
-	m.updateLinks(ctx, &wg) // the first election must know which members to wait for
+	m.cfg.Store.Stream.SetSegmentBytes(m.segmentBytes()) // migrated items are divided by it too
+	m.updateLinks(ctx, &wg)                              // the first election must know which members to wait for
 	for _, publisher := range m.allPublishers() {
 		m.repairRole(publisher)
 		m.elect(publisher)

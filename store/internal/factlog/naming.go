@@ -28,7 +28,9 @@ func (c *Store) UpdateUnnamed(st *state.Tx, publisher peer.ID, fn func(*Tx) erro
 }
 
 // SegmentBytes returns the size at which the store seals a segment.
-func (c *Store) SegmentBytes() uint64 { return cmp.Or(c.s.Config.SegmentBytes, defaultSegmentBytes) }
+func (c *Store) SegmentBytes() uint64 {
+	return cmp.Or(c.s.Config.SegmentBytes, c.segmentBytes.Load(), defaultSegmentBytes)
+}
 
 // StoredBytes returns how much a number of items, with the given total of multihashes, add to that size.
 func StoredBytes(items, multihashes uint64) uint64 { return items*itemBytes + multihashes*postingBytes }

@@ -160,8 +160,7 @@ func (t *Tx) WriteItem(e facts.Entry, record uint64) segment.Name {
 // in the reports, so a chain that keeps removing its content must not start one after another.
 func (t *Tx) isFull(s rows.Segment) bool {
 	bytes := StoredBytes(uint64(s.Local.N), s.Multihashes)
-	limit := cmp.Or(t.store.s.Config.SegmentBytes, t.store.segmentBytes.Load(), defaultSegmentBytes)
-	return bytes >= limit || s.Length == math.MaxUint32
+	return bytes >= t.store.SegmentBytes() || s.Length == math.MaxUint32
 }
 
 // Seal ends the open segment, so that the next entry starts a new one.
