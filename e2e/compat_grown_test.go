@@ -50,7 +50,7 @@ func TestUpgradeRecoversGrownPools(t *testing.T) {
 		p := startOutgrownPool(t, older, 2)
 		p.addGeneration()
 		p.addGeneration()
-		p.fork(p.newestAdOn(p.machines[2]) - 1)
+		p.fork(p.newestRemoval) // the frozen machines of that generation have later advertisements
 		p.awaitFrozen(p.machines...)
 		p.upgradeAndDrain(p.machines[2]) // it has a part of the abandoned branch
 	})
@@ -83,6 +83,7 @@ func TestUpgradeRecoversGrownPools(t *testing.T) {
 func (p *outgrownPool) addGeneration() {
 	p.publishAds(6, machineEntries/10)
 	p.chain.WithdrawOldest()
+	p.newestRemoval = len(p.chain.Ads) - 1
 	p.publishUntilFrozen(p.machines[len(p.machines)-p.replicas:]...)
 	successors := p.add(p.replicas)
 	p.publishAds(1, 100)
@@ -157,14 +158,14 @@ func (p *outgrownPool) checkRemovals() {
 // replace adds an empty machine, and then drains and removes m.
 func (p *outgrownPool) replace(m *smallMachine) {
 	p.add(1)
-	p.runOK("pool", "drain", m.ID)
+	p.machines[0].runOK("pool", "drain", m.ID)
 	p.await("the drain ends", func() error {
 		if r := p.machines[0].Run(p.t, "pool", "remove", "--dry-run", m.ID); r.Code != 0 {
 			return errors.New(r.Stderr)
 		}
 		return nil
 	})
-	p.runOK("pool", "remove", m.ID)
+	p.machines[0].runOK("pool", "remove", m.ID)
 	m.Daemon.Kill() // a removed machine exits, and may already have done so
 	p.machines = slices.DeleteFunc(slices.Clone(p.machines), func(other *smallMachine) bool { return other == m })
 }

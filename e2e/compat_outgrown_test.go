@@ -20,7 +20,7 @@ const (
 )
 
 // TestUpgradeRecoversOutgrownPools lets an older release fill a pool with duplicates.
-// After the upgrade, the operator does only what health and pool clean say. All content must then be findable and replicated, almost no
+// After the upgrade, the operator only adds the machines that health asks for. All content must then be findable and replicated, almost no
 // duplicates may remain, and the freed space must be usable. No lookup may get a wrong answer.
 func TestUpgradeRecoversOutgrownPools(t *testing.T) {
 	t.Parallel()
@@ -32,12 +32,14 @@ func TestUpgradeRecoversOutgrownPools(t *testing.T) {
 		name     string
 		replicas int
 		create   func(*outgrownPool)
+		maxRatio float64 // of the entries of all stores to those of all replicas
 	}{
-		{"first-sync", 1, outgrowFirstSync},
-		{"gap", 2, outgrowChainWithGap},
-		{"lost-entries", 2, handOffLostEntries},
-		{"lost-machine", 2, loseFrozenMachine},
-		{"skip", 2, skipWithEqualReplicas},
+		{"first-sync", 1, outgrowFirstSync, maxStoredRatio},
+		{"gap", 2, outgrowChainWithGap, maxStoredRatio},
+		{"lost-entries", 2, handOffLostEntries, maxStoredRatio},
+		{"lost-machine", 2, loseFrozenMachine, maxStoredRatio},
+		// One older store has most records twice. A migration cannot tell that those are duplicates, so each gets two replicas.
+		{"skip", 2, skipWithEqualReplicas, 2},
 	} {
 		t.Run(state.name, func(t *testing.T) {
 			t.Parallel()
@@ -49,7 +51,7 @@ func TestUpgradeRecoversOutgrownPools(t *testing.T) {
 			p.endPhase(load, "during the upgrade")
 			p.followHealth()
 			p.endPhase(load, "during the recovery")
-			p.clean()
+			p.awaitCleanup(state.maxRatio)
 			p.endPhase(load, "during the cleanup")
 			p.checkReplicas()
 			load.endPhase("at the end")
@@ -146,6 +148,7 @@ func (p *outgrownPool) upgradeAll() {
 	var daemons []*harness.Process
 	for _, m := range p.machines {
 		m.member.HTTP.CloseIdleConnections()
+		m.Client = ""
 		daemons = append(daemons, m.Process)
 	}
 	upgradeTogether(daemons...)
@@ -171,46 +174,21 @@ func (p *outgrownPool) followHealth() {
 	})
 }
 
-// clean runs pool clean, and does what its output says.
-func (p *outgrownPool) clean() {
-	for range 3 {
-		output := p.runOK("pool", "clean")
-		p.t.Log(output)
-		p.await("the cleanup ends", func() error {
-			state := p.runOK("pool", "clean", "--dry-run")
-			if !strings.Contains(state, "release 0 surplus") || strings.Contains(state, "in progress") {
-				return errors.New(state)
-			}
-			return nil
-		})
-		unfreezes := strings.Contains(output, "pool unfreeze")
-		if unfreezes {
-			followAdvice(p.t, output, "store compact")
-			followAdvice(p.t, output, "pool unfreeze")
-		}
-		if !strings.Contains(output, "repeat the command") {
-			break
-		}
-		if !unfreezes {
-			p.add(1)
-		}
-		p.await("the pool has room for the cleanup", func() error {
-			if state := p.runOK("pool", "clean", "--dry-run"); !strings.Contains(state, "would free") {
-				return errors.New(state)
-			}
-			return nil
-		})
-	}
-	p.await("the duplicates are deleted", p.checkStored)
+// awaitCleanup waits until the pool has dropped its surplus, and has freed the space.
+func (p *outgrownPool) awaitCleanup(maxRatio float64) {
+	p.await("the duplicates are deleted", func() error { return p.checkStored(maxRatio) })
 	for _, m := range p.machines {
-		if live, all := m.entries(); m.isFrozen() && (live == 0 || all > 2*live) {
-			p.t.Errorf("%s is still frozen, with %d entries and %d deleted ones", m.Name, live, all-live)
-		}
+		p.await(m.Name+" frees the space", func() error {
+			if live, all := m.entries(); m.isFrozen() && all-live > max(live, machineEntries/20) {
+				return fmt.Errorf("it is still frozen, with %d entries and %d deleted ones", live, all-live)
+			}
+			return nil
+		})
 	}
 }
 
 // checkStored compares the entries in all stores with those of all replicas.
-func (p *outgrownPool) checkStored() error {
+func (p *outgrownPool) checkStored(maxRatio float64) error {
 	stored, needed := 0, 0
 	for _, m := range p.machines {
 		live, _ := m.entries()
@@ -221,8 +199,8 @@ func (p *outgrownPool) checkStored() error {
 			needed += len(ad.Multihashes) * p.replicas
 		}
 	}
-	if stored < needed || float64(stored) > maxStoredRatio*float64(needed) {
-		return fmt.Errorf("the stores have %d entries, want 1 to %g times %d", stored, maxStoredRatio, needed)
+	if stored < needed || float64(stored) > maxRatio*float64(needed) {
+		return fmt.Errorf("the stores have %d entries, want 1 to %g times %d", stored, maxRatio, needed)
 	}
 	return nil
 }

@@ -2,6 +2,7 @@ package e2e
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
@@ -45,13 +46,15 @@ type outgrownPool struct {
 
 	chain  *harness.Ledger
 	source *withholder
-	delay  atomic.Int64 // of the publisher's responses, as a time.Duration
+	// newestRemoval is the index of the removal that addGeneration has last published.
+	newestRemoval int
+	delay         atomic.Int64 // of the publisher's responses, as a time.Duration
 }
 
 type smallMachine struct {
 	*harness.Served
 	member *membership.Client
-	api    *admin.Client
+	api    *admin.Client // it works only after the upgrade, because an older release sends no protocol number
 }
 
 // startOutgrownPool starts one machine for each replica, with the older binary.
@@ -73,7 +76,7 @@ func (p *outgrownPool) add(n int) (added []*smallMachine) {
 	for range n {
 		p.started++
 		name := fmt.Sprint("m", p.started)
-		m := &smallMachine{Served: &harness.Served{Dir: filepath.Join(p.dir, name)}}
+		m := &smallMachine{Served: &harness.Served{Dir: filepath.Join(p.dir, name), Client: p.older}}
 		args := harness.ServeArgs(p.t, m.Dir, "--allow-private", "--cache-for", "0", "--away-for", "0", "--disk-quota", machineQuota,
 			"--store-memory", "64MiB", "--ingest-memory", "32MiB", "--freeze-at", "95", "--grace", "30s",
 			"--replication", fmt.Sprint(p.replicas))
@@ -108,21 +111,27 @@ func (m *smallMachine) connect() {
 	})
 }
 
-func (m *smallMachine) isFrozen() bool {
-	node, err := m.api.Node(m.T.Context())
-	if err != nil {
-		m.T.Fatal(err)
+// decode runs a command with --json, and decodes its output.
+func (m *smallMachine) decode(result any, args ...string) {
+	m.T.Helper()
+	r := m.Run(m.T, append(args, "--json")...)
+	if err := json.Unmarshal([]byte(r.Stdout), result); err != nil {
+		m.T.Fatalf("signpost %s: %v\n%s", strings.Join(args, " "), err, r.Stderr)
 	}
-	return node.Frozen
+}
+
+func (m *smallMachine) isFrozen() bool {
+	type member struct{ ID, State string }
+	var list struct{ Pool struct{ Members []member } }
+	m.decode(&list, "pool", "list")
+	return slices.Contains(list.Pool.Members, member{m.ID, "frozen"})
 }
 
 // entries returns the number of entries that use space in the machine's store, without and with the deleted ones.
 func (m *smallMachine) entries() (live, all int) {
-	store, err := m.api.Store(m.T.Context())
-	if err != nil {
-		m.T.Fatal(err)
-	}
-	return int(store.Postings), int(store.Postings + store.Garbage)
+	var store struct{ Postings, Garbage int }
+	m.decode(&store, "store", "status")
+	return store.Postings, store.Postings + store.Garbage
 }
 
 // stores reports whether the machine's own indexer finds the first entries of an advertisement.
@@ -136,10 +145,12 @@ func (m *smallMachine) stores(ad harness.LedgerAd) bool {
 	return err == nil && len(batch.Results) == len(sample)
 }
 
-// runOK runs a command that changes the pool, and returns its report.
-func (p *outgrownPool) runOK(args ...string) string {
-	p.t.Helper()
-	return harness.CommandOK(p.t, append(args, "--data", p.machines[0].Dir)...).Stderr
+// runOK runs a command that must succeed.
+func (m *smallMachine) runOK(args ...string) {
+	m.T.Helper()
+	if r := m.Run(m.T, args...); r.Code != 0 {
+		m.T.Fatalf("signpost %s: exit code %d\n%s", strings.Join(args, " "), r.Code, r.Stderr)
+	}
 }
 
 func (p *outgrownPool) publishAds(ads, entries int) {
@@ -159,7 +170,7 @@ func (p *outgrownPool) lose(n int, block cid.Cid) {
 
 func (p *outgrownPool) freeze(machines ...*smallMachine) {
 	for _, m := range machines {
-		harness.CommandOK(p.t, "freeze", "--data", m.Dir)
+		m.runOK("freeze")
 	}
 }
 
@@ -169,7 +180,7 @@ func (p *outgrownPool) destroy(n int) {
 	m.Kill()
 	p.machines = slices.Concat(p.machines[:n], p.machines[n+1:])
 	p.machines[0].AwaitOutput(p.t, "pool list", "lost")
-	p.runOK("pool", "remove", m.ID)
+	p.machines[0].runOK("pool", "remove", m.ID)
 }
 
 // await waits until a check passes. A failure describes the pool.
@@ -260,9 +271,12 @@ func (p *outgrownPool) checkFound() error {
 	return nil
 }
 
-func (p *outgrownPool) health() (health.Report, error) {
-	m := p.machines[0].member
-	return health.Ask(p.t.Context(), m.HTTP, m.Local.URL(membership.Operator), "")
+func (p *outgrownPool) health() (report health.Report, err error) {
+	r := p.machines[0].Run(p.t, "health", "--json") // its exit code shows the severity
+	if err := json.Unmarshal([]byte(r.Stdout), &report); err != nil {
+		return report, fmt.Errorf("%w: %s", err, r.Stderr)
+	}
+	return report, nil
 }
 
 func (p *outgrownPool) checkSurvival() error {
@@ -281,11 +295,15 @@ func (p *outgrownPool) describe() string {
 			continue
 		}
 		live, all := m.entries()
-		node, _ := m.api.Node(p.t.Context())
-		fmt.Fprintf(&b, "\n%s: %d entries, %d deleted, %.0f %% full, frozen %t", m.Name, live, all-live, node.Usage, node.Frozen)
-		roles, _ := m.api.Roles(p.t.Context(), "")
+		fmt.Fprintf(&b, "\n%s: %d entries, %d deleted", m.Name, live, all-live)
+		node, nodeErr := m.api.Node(p.t.Context())
+		roles, rolesErr := m.api.Roles(p.t.Context(), "")
+		if nodeErr != nil || rolesErr != nil {
+			continue
+		}
+		fmt.Fprintf(&b, ", %.0f %% full, frozen %t", node.Usage, node.Frozen)
 		for _, r := range roles.Publishers {
-			fmt.Fprintf(&b, "; %s, checkpoint %s, height %d, pending %d, log %+v", r.Role, r.Mark, r.Height, r.Pending, r.Log)
+			fmt.Fprintf(&b, "; %s, checkpoint %s, height %d, pending %d", r.Role, r.Mark, r.Height, r.Pending)
 		}
 	}
 	var heights []string

@@ -237,9 +237,15 @@ type Result struct {
 // Command runs signpost and waits for it to exit.
 func Command(t testing.TB, args ...string) Result {
 	t.Helper()
+	return commandOf(t, Binary, args...)
+}
+
+// commandOf is like Command for another binary.
+func commandOf(t testing.TB, binary string, args ...string) Result {
+	t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), 2*Patience)
 	defer cancel()
-	cmd := exec.CommandContext(ctx, Binary, args...)
+	cmd := exec.CommandContext(ctx, binary, args...)
 	cmd.Env = CleanEnv()
 	var stdout, stderr bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &stdout, &stderr

@@ -1,6 +1,7 @@
 package harness
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"path/filepath"
@@ -14,6 +15,8 @@ type Served struct {
 	*Process
 	ReadyLine
 	Dir string
+	// Client is the binary with which Run runs commands. It is empty for the current one.
+	Client string
 }
 
 // ServeArgs returns the arguments of signpost serve with free ports.
@@ -42,7 +45,7 @@ func (s *Served) JoinFlags() []string {
 func (s *Served) AwaitOutput(t testing.TB, line string, texts ...string) {
 	t.Helper()
 	Eventually(t, "the output of "+line, func() error {
-		r := Command(t, append(strings.Fields(line), "--data", s.Dir)...)
+		r := s.Run(t, strings.Fields(line)...)
 		for _, text := range texts {
 			if !strings.Contains(r.Stdout, text) {
 				return fmt.Errorf("it does not contain %q:\n%s%s", text, r.Stdout, r.Stderr)
@@ -75,7 +78,7 @@ func StartServePool(t testing.TB, dir string, flags ...string) []*Served {
 // Run runs a command with the machine's --data.
 func (s *Served) Run(t testing.TB, args ...string) Result {
 	t.Helper()
-	return Command(t, slices.Concat(args, []string{"--data", s.Dir})...)
+	return commandOf(t, cmp.Or(s.Client, Binary), slices.Concat(args, []string{"--data", s.Dir})...)
 }
 
 // AwaitActive waits until the machine's pool has the given number of active indexers.
