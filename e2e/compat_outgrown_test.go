@@ -37,8 +37,8 @@ func TestUpgradeRecoversOutgrownPools(t *testing.T) {
 		{"first-sync", 1, outgrowFirstSync, maxStoredRatio},
 		{"gap", 2, outgrowChainWithGap, maxStoredRatio},
 		{"lost-entries", 2, handOffLostEntries, maxStoredRatio},
-		{"lost-machine", 2, loseFrozenMachine, maxStoredRatio},
-		// One older store has most records twice. A migration cannot tell that those are duplicates, so each gets two replicas.
+		// In these states, an older store has a second or a partial copy of records. A migration cannot tell that those are surplus.
+		{"lost-machine", 2, loseFrozenMachine, 1.5},
 		{"skip", 2, skipWithEqualReplicas, 2},
 	} {
 		t.Run(state.name, func(t *testing.T) {
