@@ -119,7 +119,8 @@ func (w *world) grow() {
 func (w *world) whyNotAdd() string {
 	var empty []*machine
 	for _, u := range w.usages() {
-		if int(u.store.Postings) <= entriesThatFit(u.machine.sizeKiB)/10 && !u.machine.draining {
+		isFullOfLogs := u.store.Bytes.Ledger>>10 > int64(u.machine.sizeKiB/10)
+		if int(u.store.Postings) <= entriesThatFit(u.machine.sizeKiB)/10 && !isFullOfLogs && !u.machine.draining {
 			empty = append(empty, u.machine)
 		}
 	}

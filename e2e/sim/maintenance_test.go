@@ -67,6 +67,9 @@ func (w *world) retire(m *machine) {
 	w.finishDrain(m)
 }
 
+// entriesPerLoggedAd is about the number of entries that use as much space as an advertisement does in a log.
+const entriesPerLoggedAd = 5
+
 // hasAmpleRoomWithout reports whether the live content would fill less than half of the other machines, even if each replica could use
 // only the smallest of them. With zones, it considers only the machine's zone. The caller must hold world.mu.
 func (w *world) hasAmpleRoomWithout(m *machine) bool {
@@ -79,6 +82,11 @@ func (w *world) hasAmpleRoomWithout(m *machine) bool {
 	slices.Sort(room)
 	if m.zone() == "" {
 		room = room[:len(room)/w.shape.replicas]
+	}
+	for _, p := range w.publishers {
+		if len(room) > 0 && len(p.chain)*entriesPerLoggedAd > slices.Max(room)/2 {
+			return false // a log must fit on one machine
+		}
 	}
 	left := 0
 	for _, entries := range room {
