@@ -235,6 +235,9 @@ func (l *checkedLoad) pollProvider(ctx context.Context, at *harness.NetDaemon, a
 	if err != nil || a.Status != http.StatusOK || json.Unmarshal(a.Body, &info) != nil {
 		return false
 	}
+	if !info.FrozenAtTime.IsZero() && info.FrozenAt != info.LastAdvertisement {
+		return false // a frozen indexer advances it without storing content; see doc/reference/wire.md
+	}
 	l.mu.Lock()
 	last := l.ads[info.LastAdvertisement]
 	l.mu.Unlock()
