@@ -32,14 +32,12 @@ func TestUpgradeRecoversOutgrownPools(t *testing.T) {
 		name     string
 		replicas int
 		create   func(*outgrownPool)
-		maxRatio float64 // of the entries of all stores to those of all replicas
 	}{
-		{"first-sync", 1, outgrowFirstSync, maxStoredRatio},
-		{"gap", 2, outgrowChainWithGap, maxStoredRatio},
-		{"lost-entries", 2, handOffLostEntries, maxStoredRatio},
-		// In these states, an older store has a second or a partial copy of records. A migration cannot tell that those are surplus.
-		{"lost-machine", 2, loseFrozenMachine, 1.5},
-		{"skip", 2, skipWithEqualReplicas, 2},
+		{"first-sync", 1, outgrowFirstSync},
+		{"gap", 2, outgrowChainWithGap},
+		{"lost-entries", 2, handOffLostEntries},
+		{"lost-machine", 2, loseFrozenMachine},
+		{"skip", 2, skipWithEqualReplicas},
 	} {
 		t.Run(state.name, func(t *testing.T) {
 			t.Parallel()
@@ -51,7 +49,7 @@ func TestUpgradeRecoversOutgrownPools(t *testing.T) {
 			p.endPhase(load, "during the upgrade")
 			p.followHealth()
 			p.endPhase(load, "during the recovery")
-			p.awaitCleanup(state.maxRatio)
+			p.awaitCleanup()
 			p.endPhase(load, "during the cleanup")
 			p.checkReplicas()
 			load.endPhase("at the end")
@@ -175,8 +173,8 @@ func (p *outgrownPool) followHealth() {
 }
 
 // awaitCleanup waits until the pool has dropped its surplus, and has freed the space.
-func (p *outgrownPool) awaitCleanup(maxRatio float64) {
-	p.await("the duplicates are deleted", func() error { return p.checkStored(maxRatio) })
+func (p *outgrownPool) awaitCleanup() {
+	p.await("the duplicates are deleted", p.checkStored)
 	for _, m := range p.machines {
 		p.await(m.Name+" frees the space", func() error {
 			if live, all := m.entries(); m.isFrozen() && all-live > max(live, machineEntries/20) {
@@ -188,7 +186,7 @@ func (p *outgrownPool) awaitCleanup(maxRatio float64) {
 }
 
 // checkStored compares the entries in all stores with those of all replicas.
-func (p *outgrownPool) checkStored(maxRatio float64) error {
+func (p *outgrownPool) checkStored() error {
 	stored, needed := 0, 0
 	for _, m := range p.machines {
 		live, _ := m.entries()
@@ -199,8 +197,8 @@ func (p *outgrownPool) checkStored(maxRatio float64) error {
 			needed += len(ad.Multihashes) * p.replicas
 		}
 	}
-	if stored < needed || float64(stored) > maxRatio*float64(needed) {
-		return fmt.Errorf("the stores have %d entries, want 1 to %g times %d", stored, maxRatio, needed)
+	if stored < needed || float64(stored) > maxStoredRatio*float64(needed) {
+		return fmt.Errorf("the stores have %d entries, want 1 to %g times %d", stored, maxStoredRatio, needed)
 	}
 	return nil
 }
