@@ -74,7 +74,7 @@ func TestDrainExplainsWait(t *testing.T) {
 func TestDrainIsNotStuckIfSlow(t *testing.T) {
 	run(t, "indexers=2 replicas=1 frontends=0 unobserved", func(w *world) {
 		a, p := w.machine("a1"), w.publisher("p1")
-		p.add(8000)
+		p.add(14000)
 		p.announce()
 		a.awaitIndexed(15*time.Second, p)
 		w.do("die p1")
