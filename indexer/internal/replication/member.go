@@ -391,7 +391,8 @@ func (m *Member) Describe(role *admin.PublisherRole) error {
 	}
 	m.mu.Unlock()
 	log.Remains = roleops.Remains{Checkpoint: apiform.CID(reading.Checkpoint), Unreadable: m.unreadable(publisher)}
-	if reading.Checkpoint == reading.Newest && !m.logs.Head(publisher).IsConverted {
+	head := m.logs.Head(publisher)
+	if reading.Checkpoint == reading.Newest && !head.IsConverted && !head.IsHolder { // a holder does not know all items
 		log.Remains.Items = liveItems(report)
 	}
 	if !work.IsDone() {
