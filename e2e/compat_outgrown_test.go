@@ -177,7 +177,7 @@ func (p *outgrownPool) awaitCleanup() {
 	p.await("the duplicates are deleted", p.checkStored)
 	for _, m := range p.machines {
 		p.await(m.Name+" frees the space", func() error {
-			if live, all := m.entries(); m.isFrozen() && all-live > max(live, machineEntries/20) {
+			if live, all := m.entries(); m.isFrozen() && (live == 0 || all > 2*live) {
 				return fmt.Errorf("it is still frozen, with %d entries and %d deleted ones", live, all-live)
 			}
 			return nil
