@@ -265,7 +265,7 @@ type Wait struct {
 	Replicas   int // the number that it should have
 }
 
-// Unfilled describes the segments and logs that lack a replica because no indexer has room for them.
+// Unfilled describes the segments and logs that are missing a replica because no indexer has room for them.
 type Unfilled struct {
 	Publishers int
 	Bytes      int64 // an estimate

@@ -11,8 +11,8 @@ import (
 // prefixBytes is the length of the part of a hash that is encoded as a difference.
 const prefixBytes = 8
 
-// encodePostings appends the encoding of a page to dst. A page is sorted by hash, and its IDs are in a few ranges, so differences make it
-// about as small as it is on disk.
+// encodePostings appends the encoding of a page to dst. A page is sorted by hash, so the differences between its hashes are short. Those
+// between its IDs are short only within one segment.
 //
 //	page:    lowest ID (uvarint) | posting ...
 //	posting: hash prefix minus that of the previous posting (uvarint) | rest of the hash | ID minus the lowest (uvarint)
