@@ -48,6 +48,7 @@
 // Name merges the members' lists, which are sorted by context and digest, so no member has to store the lists of the others. It gives each
 // distinct record one name, in a segment that exactly the members with that record have. Each of them writes the same Stored entry, so the
 // segment has its replicas without a copy. A list also shows the names so far, from which a repeated call completes the other members.
+// The part of a record that an unfinished copy has loaded is deleted instead, if a member still has the record that it was copied from.
 //
 // Each member's ledger stays in segments of its own, and its positions carry a random rows.LedgerID, so that those of different stores
 // are never compared. An item has the position that it had at the member with the highest checkpoint. Walks end only where all ledgers
@@ -56,6 +57,6 @@
 // progress, so equal replicas leave one ledger and need no walk. If a ledger arrives after the chain has been read, the owner that receives
 // it makes the reader read the whole chain again.
 //
-// Guarantees 1 to 3 hold for these steps too. Scan reads the postings once, needs about 20 bytes of memory for each item, and saves its
+// Guarantees 1 to 3 hold for these steps too. Scan reads the postings once, needs about 30 bytes of memory for each item, and saves its
 // progress whenever it has read 1,024 postings for each. A repeated call of Name reads the lists again, but writes only what is missing.
 package convert

@@ -83,6 +83,9 @@ func (t *step) addItem(rec rows.Record, gen rows.Generation) (bool, error) {
 	if t.c.isPoolMember() {
 		item := rows.OldItem{Publisher: gen.Publisher, Context: context, Record: gen.ID, Position: position}
 		item.Metadata = crc32.ChecksumIEEE(rec.Metadata)
+		if top := t.c.plans[publisher].CopyTop; top != 0 && gen.First == top && gen.Last == top {
+			item.Expected = gen.Postings
+		}
 		if rec.Others > 0 && gen.Last > t.c.plans[publisher].Checkpoint.Pos {
 			// Another store may have the same multihashes from before a removal. If this item got that older position, a walk would take
 			// a later item of the context for it, and the removal would kill it. It therefore gets a digest that matches nothing.

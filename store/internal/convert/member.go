@@ -49,8 +49,12 @@ type Content struct {
 }
 
 func (c Content) compare(d Content) int {
-	return cmp.Or(
-		bytes.Compare(c.Context[:], d.Context[:]), cmp.Compare(c.Digest.Sum, d.Digest.Sum), cmp.Compare(c.Digest.Count, d.Digest.Count))
+	return cmp.Or(bytes.Compare(c.Context[:], d.Context[:]), c.Digest.Compare(d.Digest))
+}
+
+// startsLike reports whether two contents are in one context, and have the same lowest hash.
+func (c Content) startsLike(d Content) bool {
+	return c.Context == d.Context && c.Digest.Lowest == d.Digest.Lowest
 }
 
 // Key identifies an item at one member, which can have the same content several times.
@@ -75,6 +79,15 @@ type Item struct {
 	// the pool's, and is used only by Assign.
 	Metadata  uint32
 	Describes bool
+	// Expected is rows.OldItem.Expected. IsFragment asks the member to delete the item instead of naming it, and is used only by Assign.
+	Expected   uint64
+	IsFragment bool
+}
+
+// isFragmentOf reports whether the item is an unfinished copy of other content. A copy loads the postings in the order of their hashes.
+func (item *Item) isFragmentOf(source Content) bool {
+	own := item.Key.Content
+	return own.startsLike(source) && own.Digest.Count < source.Digest.Count && source.Digest.Count <= item.Expected
 }
 
 func (item *Item) check() error {

@@ -41,6 +41,7 @@ type namer struct {
 	open         map[string]*openSegment // by the set of the members that have its items
 	isNeeded     map[rows.LedgerID]bool  // the ledgers in which items have their positions
 	context      *facts.ContextKey       // that of the last item
+	largest      Content                 // of the contents that start like that of the last item
 }
 
 // participant is a member that is waiting for names.
@@ -184,14 +185,20 @@ func (n *namer) nameNext(holders []*participant) {
 			n.needLedgerOf(item)
 		}
 	}
+	if content := holders[0].next().Key.Content; !content.startsLike(n.largest) {
+		n.largest = content
+	}
 	var unnamed []*participant
 	for _, p := range holders {
-		if !p.next().Name.IsZero() {
-			continue
-		}
-		if i := slices.IndexFunc(named, p.canAppend); i >= 0 {
+		item := p.next()
+		i := slices.IndexFunc(named, p.canAppend)
+		switch {
+		case !item.Name.IsZero():
+		case i >= 0:
 			p.assign(named[i])
-		} else {
+		case item.isFragmentOf(n.largest) && !item.Describes:
+			p.assigned = append(p.assigned, Item{Key: item.Key, IsFragment: true})
+		default:
 			unnamed = append(unnamed, p)
 		}
 	}

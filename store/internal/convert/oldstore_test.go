@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
 	"github.com/multiformats/go-multihash"
 
@@ -236,6 +237,26 @@ func (c *chain) interrupt(a *ad) {
 		t.set(rows.PeerPosKey(rows.PrefixCursor, a.Publisher, a.Pos), &rows.Cursor{Ad: a.Ad, ID: gen.ID, First: gen.First, Puts: 1})
 	})
 	a.isPartial = true
+}
+
+// interruptCopy starts to copy the chain up to its head, and loads only the lowest hash of an addition.
+func (c *chain) interruptCopy(a *ad) {
+	top := c.head().AdRef
+	c.request(rows.Requests{Fill: true, Top: top})
+	loaded := *a
+	loaded.Pos, loaded.Prev = top.Pos, cid.Undef
+	lowest := slices.MinFunc(a.mhs, func(x, y multihash.Multihash) int {
+		hx, hy := c.w.s.Index.HashOf(x), c.w.s.Index.HashOf(y)
+		return cmp.Compare(hx.Prefix(), hy.Prefix())
+	})
+	c.put(&loaded, []multihash.Multihash{lowest})
+	c.w.change(func(t oldTx) {
+		rec := t.record(&loaded)
+		t.joinGeneration(rec, &loaded).Postings = uint64(len(a.mhs))
+		t.Totals.Postings += uint64(len(a.mhs))
+		t.setMetadata(rec, &loaded)
+		t.saveRecord(rec, &loaded)
+	})
 }
 
 // put adds postings to an addition's generation, and returns that.

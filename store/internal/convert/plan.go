@@ -51,7 +51,7 @@ func (o oldChain) plan() rows.ChainPlan {
 	at := o.checkpoint()
 	p := rows.ChainPlan{
 		Checkpoint: at, Floor: at.Pos, FloorHeight: at.Height, Newest: cmp.Or(o.newest.Ad, o.Progress.Mark.Ad),
-		Resync: o.requests.All && (o.requests.Missed || !o.requests.Lost), Retry: o.requests.Ads,
+		Resync: o.requests.All && (o.requests.Missed || !o.requests.Lost), Retry: o.requests.Ads, CopyTop: o.requests.Top.Pos,
 	}
 	if at.Ad.Defined() {
 		p.CheckpointTime, p.IsPartial = o.Progress.MarkTime, o.runs.HeightAt(at.Pos) == 0

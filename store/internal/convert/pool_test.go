@@ -89,6 +89,37 @@ func TestFrozenOwnersBecomeHoldersWithoutThePublisher(t *testing.T) {
 	p.live()
 }
 
+func TestUnfinishedCopyIsNotReplicated(t *testing.T) {
+	p := newPool(t, storetest.Rand(t))
+	p.publish("ABC")
+	p.addStores("+++", "<<+")
+	target := p.nodes[1]
+	target.view.interruptCopy(target.view.ads[0])
+	var members []convert.Member
+	for _, n := range p.nodes {
+		n.must(n.s.Close())
+		n.start()
+		n.must(n.migration.Scan(t.Context()))
+		members = append(members, remote{n})
+	}
+	storetest.Must(t, convert.Name(t.Context(), p.chain.publisher, members))
+	p.settle()
+	p.check()
+	if got, want := p.postings(), uint64(replicas*3*len(p.chain.ads[0].mhs)); got != want {
+		t.Errorf("the pool has %d postings, want %d", got, want)
+	}
+	p.live()
+}
+
+func TestUnfinishedCopyStaysIfItsSourceIsLost(t *testing.T) {
+	p := newPool(t, storetest.Rand(t))
+	p.publish("ABC")
+	p.addStores("<<+", "<<+")
+	target := p.nodes[1]
+	target.view.interruptCopy(target.view.ads[0])
+	p.migrate(p.nodes...) // it checks that each store finds the same afterwards
+}
+
 func TestLateStore(t *testing.T) {
 	// Each case has two stores that migrate together, and one that returns after the pool has read further advertisements.
 	for name, stores := range map[string][]string{

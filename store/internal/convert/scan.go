@@ -30,7 +30,7 @@ func (m *Store) Scan(ctx context.Context) error {
 	})
 }
 
-// scanner is one run of Scan. It needs about 20 bytes for each item, because the postings are in the order of their hashes.
+// scanner is one run of Scan. It needs about 30 bytes for each item, because the postings are in the order of their hashes.
 type scanner struct {
 	s *state.State
 	// These slices have an element for each item, in the order of the record IDs. saved is rows.OldItem.Regions at the start, which differs
@@ -116,8 +116,7 @@ func (sc *scanner) scanRegion(ctx context.Context) (read int, err error) {
 		for i := range sc.page {
 			p := &sc.page[i]
 			if index, found := sc.indexOf(p.ID); found && sc.saved[index] <= region {
-				sc.digests[index].Sum += p.Hash.Prefix()
-				sc.digests[index].Count++
+				sc.digests[index].Add(p.Hash.Prefix())
 			}
 		}
 		read += len(sc.page)

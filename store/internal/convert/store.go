@@ -102,7 +102,7 @@ func (k Key) rowKey(publisher uint32) []byte {
 
 func itemOf(w rows.OldItem) Item {
 	key := Key{Content: Content{Context: w.Context, Digest: w.Digest}, Record: w.Record}
-	return Item{Key: key, Position: w.Position, Name: w.Name, Time: w.Time, Metadata: w.Metadata}
+	return Item{Key: key, Position: w.Position, Name: w.Name, Time: w.Time, Metadata: w.Metadata, Expected: w.Expected}
 }
 
 // Assign implements Member. It returns engine.ErrConflict if an item has another name, or if a name would leave a gap in its segment.
@@ -117,7 +117,12 @@ func (m *Store) Assign(_ context.Context, publisher peer.ID, items []Item) error
 				return err
 			}
 			for _, item := range items {
-				if err := assign(t, number, item); err != nil {
+				if item.IsFragment {
+					err = deleteFragment(st, publisher, item.Key.rowKey(number))
+				} else {
+					err = assign(t, number, item)
+				}
+				if err != nil {
 					return fmt.Errorf("record %d as item %s: %w", item.Key.Record, item.Name, err)
 				}
 			}
@@ -126,9 +131,27 @@ func (m *Store) Assign(_ context.Context, publisher peer.ID, items []Item) error
 	})
 }
 
+func readOldItem(r engine.Reader, key []byte) (w rows.OldItem, found bool, err error) {
+	return engine.GetRow(r, key, func(v []byte) (rows.OldItem, error) { return rows.DecodeOldItem(key, v) })
+}
+
+// deleteFragment deletes the part of a record that an unfinished copy has loaded.
+func deleteFragment(t *state.Tx, publisher peer.ID, key []byte) error {
+	w, found, err := readOldItem(t.Batch, key)
+	switch {
+	case err != nil || !found:
+		return err
+	case w.Digest.Count >= w.Expected:
+		return fmt.Errorf("it is not from an unfinished copy: %w", rows.ErrInvalid)
+	case !w.Name.IsZero():
+		return fmt.Errorf("it is already item %s: %w", w.Name, engine.ErrConflict)
+	}
+	return errors.Join(records.DropItem(t, publisher, w.Record), t.Delete(key))
+}
+
 func assign(t *factlog.Tx, publisher uint32, item Item) error {
 	key := item.Key.rowKey(publisher)
-	w, found, err := engine.GetRow(t.Rows.Batch, key, func(v []byte) (rows.OldItem, error) { return rows.DecodeOldItem(key, v) })
+	w, found, err := readOldItem(t.Rows.Batch, key)
 	if err := cmp.Or(err, item.check()); err != nil {
 		return err
 	}

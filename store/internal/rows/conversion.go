@@ -65,6 +65,8 @@ type ChainPlan struct {
 	Newest      cid.Cid // the newest advertisement that the old store knew
 	NeedsHead   bool    // the chain is to be read again above the floor
 	IsPartial   bool    // the old store has not read the chain from its start
+	// CopyTop is the position of the generations that an unfinished copy has created, or 0 if there is no such copy.
+	CopyTop Position
 
 	Resync bool      // an operator's resync is unfinished
 	Retry  []cid.Cid // rejected advertisements that an operator has requeued
@@ -76,6 +78,7 @@ func (w *ChainPlan) fields(c *codec) {
 	c.time(&w.CheckpointTime)
 	c.pos(&w.Floor)
 	c.uvarint(&w.FloorHeight)
+	c.pos(&w.CopyTop)
 	c.cid(&w.Newest)
 	c.cids(&w.Retry)
 }

@@ -1,6 +1,7 @@
 package rows
 
 import (
+	"cmp"
 	"encoding/binary"
 
 	"github.com/signpost-index/signpost/internal/content/facts"
@@ -9,8 +10,23 @@ import (
 
 // Digest summarizes a set of postings. Their hashes are keyed, so a publisher cannot construct two sets with the same sum.
 type Digest struct {
-	Sum   uint64 // of the first 64 bits of each hash
-	Count uint64
+	Lowest uint64 // the first 64 bits of the lowest hash
+	Count  uint64
+	Sum    uint64 // of the first 64 bits of each hash
+}
+
+// Add adds the first 64 bits of a hash. The hashes must be added in ascending order.
+func (d *Digest) Add(hash uint64) {
+	if d.Count == 0 {
+		d.Lowest = hash
+	}
+	d.Count++
+	d.Sum += hash
+}
+
+// Compare is the order of the keys under PrefixScanned. An unfinished copy of a set follows that set, because it has the lowest hashes.
+func (d Digest) Compare(e Digest) int {
+	return cmp.Or(cmp.Compare(d.Lowest, e.Lowest), cmp.Compare(e.Count, d.Count), cmp.Compare(d.Sum, e.Sum))
 }
 
 // OldItem is the row of a generation that a pool member has converted, until the members have named all items of its publisher.
@@ -23,6 +39,8 @@ type OldItem struct {
 
 	Position facts.Position
 	Metadata uint32 // a checksum of the record's metadata
+	// Expected is the number of postings at the source, if a copy that is still unfinished has created the generation. Otherwise it is 0.
+	Expected uint64
 	// Regions is the number of regions of the hash space that Digest includes so far. It is not stored under PrefixScanned.
 	Regions uint32
 	// Name and Time are those of the item's Stored entry, or zero if it has none yet.
@@ -45,7 +63,7 @@ func ScannedPrefix(publisher uint32) []byte {
 // ScannedKey returns the item's key under PrefixScanned.
 func (w *OldItem) ScannedKey() []byte {
 	k := append(ScannedPrefix(w.Publisher), w.Context[:]...)
-	for _, n := range []uint64{w.Digest.Sum, w.Digest.Count, w.Record} {
+	for _, n := range []uint64{w.Digest.Lowest, ^w.Digest.Count, w.Digest.Sum, w.Record} {
 		k = binary.BigEndian.AppendUint64(k, n)
 	}
 	return k
@@ -58,8 +76,9 @@ func DecodeOldItem(k, v []byte) (w OldItem, err error) {
 	if w.IsScanned {
 		w.Publisher = uint32(c.uintPart(4))
 		c.hash((*[facts.HashBytes]byte)(&w.Context))
+		w.Digest.Lowest = c.uintPart(8)
+		w.Digest.Count = ^c.uintPart(8)
 		w.Digest.Sum = c.uintPart(8)
-		w.Digest.Count = c.uintPart(8)
 	}
 	w.Record = c.uintPart(8)
 	if err := c.keyEnd(); err != nil {
@@ -72,6 +91,7 @@ func DecodeOldItem(k, v []byte) (w OldItem, err error) {
 func (w *OldItem) fields(c *codec) {
 	c.position(&w.Position, 0)
 	c.uint32(&w.Metadata)
+	c.uvarint(&w.Expected)
 	if w.IsScanned {
 		c.uint32(&w.Name.N)
 		c.clock(&w.Name.Segment.Born, 0)
@@ -81,6 +101,7 @@ func (w *OldItem) fields(c *codec) {
 	}
 	c.number(&w.Publisher)
 	c.hash((*[facts.HashBytes]byte)(&w.Context))
+	c.uvarint(&w.Digest.Lowest)
 	c.uvarint(&w.Digest.Sum)
 	c.uvarint(&w.Digest.Count)
 	c.uint32(&w.Regions)
