@@ -72,26 +72,15 @@ func (m *Member) hasReadSameChain(publisher peer.ID, lost roleops.Remains) bool 
 	return known && err == nil
 }
 
-// hasSameItems reports whether the log has as many items as a lost one had at the same head. The advertisements that cannot be read again,
-// on an abandoned branch or in a gap, then have no items that are missing.
+// hasSameItems reports whether the log has items of the same advertisements as a lost one had at the same head. The advertisements that
+// cannot be read again, on an abandoned branch or in a gap, then have no items that are missing.
 func (m *Member) hasSameItems(publisher peer.ID, lost roleops.Remains) bool {
 	reader := m.cfg.Store.Reader
-	if lost.Items == 0 || apiform.CID(reader.Reading(publisher).Newest) != lost.Checkpoint || reader.Work(publisher).Unstored > 0 {
+	if lost.Digest == 0 || apiform.CID(reader.Reading(publisher).Newest) != lost.Checkpoint || reader.Work(publisher).Unstored > 0 {
 		return false
 	}
-	report, err := m.logs.Report(publisher)
-	return err == nil && liveItems(report) == lost.Items
-}
-
-// liveItems returns the number of live items in an owner's log, or 0 if some are duplicates.
-func liveItems(report segment.Report) (items uint64) {
-	if report.HasDuplicates {
-		return 0
-	}
-	for _, h := range report.Segments {
-		items += uint64(h.LiveItems)
-	}
-	return items
+	digest, err := m.logs.LiveDigest(publisher)
+	return err == nil && digest == lost.Digest
 }
 
 // unreadable returns the value of roleops.Remains.Unreadable.

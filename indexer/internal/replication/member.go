@@ -392,8 +392,8 @@ func (m *Member) Describe(role *admin.PublisherRole) error {
 	m.mu.Unlock()
 	log.Remains = roleops.Remains{Checkpoint: apiform.CID(reading.Checkpoint), Unreadable: m.unreadable(publisher)}
 	head := m.logs.Head(publisher)
-	if reading.Checkpoint == reading.Newest && !head.IsConverted && !head.IsHolder { // a holder does not know all items
-		log.Remains.Items = liveItems(report)
+	if err == nil && reading.Checkpoint == reading.Newest && !head.IsConverted && !head.IsHolder { // a holder does not know all items
+		log.Remains.Digest, err = m.logs.LiveDigest(publisher)
 	}
 	if !work.IsDone() {
 		log.Remains.Failing, _ = m.failingAds(publisher)

@@ -25,7 +25,7 @@ func Or(ctx context.Context, d time.Duration, early <-chan struct{}) bool {
 }
 
 // Aligned returns the time until the next multiple of a period. Loops that pause for that time wake up together. In an idle process, waking
-// a thread costs more than the work of most loops. Loops that send requests must not use it, because all machines would send them at once.
+// a thread costs more than the work of most loops. Loops that poll another machine must not use it, because all requests would coincide.
 func Aligned(period time.Duration) time.Duration {
 	now := time.Now()
 	return now.Truncate(period).Add(period).Sub(now)

@@ -74,8 +74,8 @@ type Remains struct {
 	Checkpoint string `json:",omitempty"`
 	// Unreadable grows whenever the log gets items that reading the chain again would not bring back.
 	Unreadable uint64 `json:",omitzero"`
-	// Items is the number of live items in the log at the checkpoint. It is 0 if that number cannot be compared with another log's.
-	Items uint64 `json:",omitzero"`
+	// Digest summarizes the advertisements that have live items at the checkpoint. It is 0 if it cannot be compared with another log's.
+	Digest uint64 `json:",omitzero"`
 	// Failing has fingerprints of a few advertisements that the member has failed to fetch. A reader need not wait for those.
 	Failing []uint64 `json:",omitempty"`
 }

@@ -162,7 +162,7 @@ func (t *Tx) checkSegment(number uint32) {
 	t.require(t.Head.Purging || !t.isVoid(s.ID), "the segment is void")
 	t.require(!t.Head.IsHolder || s.Length == 0, "a holder has a log")
 	var live, local rows.ItemCount
-	var multihashes uint64
+	var multihashes, digest uint64
 	first, end := rows.LogName{Segment: number}, rows.LogName{Segment: number + 1}
 	t.Fail(engine.Scan(t.reader, rows.EntryKey(t.log.number, first), rows.EntryKey(t.log.number, end), func(k, v []byte) error {
 		var e rows.LogEntry
@@ -171,6 +171,7 @@ func (t *Tx) checkSegment(number uint32) {
 			return nil // CheckRow reports a malformed row when it comes to it
 		}
 		live.Add(key.Name.N)
+		digest += fingerprint(e.Ad)
 		if e.Record != 0 {
 			local.Add(key.Name.N)
 			multihashes += e.Multihashes
@@ -180,8 +181,8 @@ func (t *Tx) checkSegment(number uint32) {
 	if local.N != s.Local.N || local.Last > s.Local.Last || multihashes != s.Multihashes {
 		t.corrupt("the store has the items %+v with %d multihashes, but counts %+v with %d", local, multihashes, s.Local, s.Multihashes)
 	}
-	if (live.N != s.Live.N || live.Last > s.Live.Last) && !t.isVoid(s.ID) {
-		t.corrupt("the segment has the live items %+v, but counts %+v", live, s.Live)
+	if (live.N != s.Live.N || live.Last > s.Live.Last || digest != s.LiveDigest) && !t.isVoid(s.ID) {
+		t.corrupt("the segment has the live items %+v with the digest %x, but counts %+v with %x", live, digest, s.Live, s.LiveDigest)
 	}
 }
 

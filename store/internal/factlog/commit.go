@@ -2,10 +2,12 @@ package factlog
 
 import (
 	"bytes"
+	"encoding/binary"
 	"slices"
 
 	"github.com/ipfs/go-cid"
 
+	"github.com/signpost-index/signpost/internal/content/facts"
 	"github.com/signpost-index/signpost/store/internal/records"
 	"github.com/signpost-index/signpost/store/internal/rows"
 )
@@ -64,12 +66,18 @@ func (t *Tx) countLive(e *entry) {
 	if isLive == e.counted || t.isVoid(t.segment(e.local.Segment).ID) { // a deleted segment is void, even after a Release has ended
 		return
 	}
-	if live := &t.changeSegment(e.local.Segment).Live; isLive {
-		live.Add(e.local.N)
+	s := t.changeSegment(e.local.Segment)
+	if isLive {
+		s.Live.Add(e.local.N)
+		s.LiveDigest += fingerprint(e.Ad)
 	} else {
-		live.Remove()
+		s.Live.Remove()
+		s.LiveDigest -= fingerprint(e.Ad)
 	}
 }
+
+// fingerprint returns an item's part of rows.Segment.LiveDigest. The IDs are keyed hashes, so a publisher cannot construct equal sums.
+func fingerprint(ad facts.AdID) uint64 { return binary.BigEndian.Uint64(ad[len(ad)-8:]) }
 
 func (t *Tx) markDirty(c *Context) {
 	dirty := c.NeedsWork()

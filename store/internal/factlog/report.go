@@ -27,6 +27,20 @@ func (c *Store) Report(publisher peer.ID) (report segment.Report, err error) {
 	return report, err
 }
 
+// LiveDigest returns a digest of the advertisements that have live items in the durable state of a log. Unlike names, it can be compared
+// between logs that have fetched the chain independently. It is 0 if the log has no items, or has several of one advertisement.
+func (c *Store) LiveDigest(publisher peer.ID) (digest uint64, err error) {
+	err = c.viewDurable(publisher, func(t *Tx) {
+		if t.hasDuplicates() {
+			return
+		}
+		for _, s := range t.liveSegments() {
+			digest += s.LiveDigest
+		}
+	})
+	return digest, err
+}
+
 func (t *Tx) hasDuplicates() (found bool) {
 	t.Fail(engine.ScanPrefix(t.reader, rows.LogKey(rows.PrefixDuplicated, t.log.number), func(_, _ []byte) error {
 		found = true

@@ -18,6 +18,8 @@ type Segment struct {
 	// Live counts the live items. Local counts those whose postings the store has, and Multihashes is their total size.
 	Live, Local ItemCount
 	Multihashes uint64
+	// LiveDigest is the sum of the fingerprints of the live items' advertisements.
+	LiveDigest uint64
 	// Have is the number up to which the store has the postings of each item, unless some member has applied its Killed entry.
 	Have uint32
 	// IsLeaving is true if the store no longer promises to keep the items.
@@ -86,6 +88,7 @@ func (w *Segment) fields(c *codec) {
 		c.uint32(n)
 	}
 	c.uvarint(&w.Multihashes)
+	c.uvarint(&w.LiveDigest)
 	if isCopying {
 		c.byte((*byte)(&w.Incoming.Stage))
 		c.uint32(&w.Incoming.Through)
