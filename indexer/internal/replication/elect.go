@@ -88,6 +88,7 @@ func (m *Member) observe(publisher peer.ID, role store.Role) offer {
 func (m *Member) elect(publisher peer.ID) {
 	role := m.role(publisher)
 	next := m.observe(publisher, role)
+	m.noteMigratedEntries(publisher)
 
 	m.mu.Lock()
 	if m.suspended[publisher] {
@@ -131,7 +132,7 @@ func (m *Member) elect(publisher peer.ID) {
 func (m *Member) decide(c *chain, standing *placement.Standing) (isFollowed bool) {
 	publisher := c.offer.Publisher
 	var others []placement.Candidate
-	isCurrent := true
+	isCurrent := c.migrated == nil
 	for id, l := range m.links {
 		if log := l.logs[publisher]; log != nil {
 			other := placement.Candidate{ID: id, Standing: log.offer.Standing}

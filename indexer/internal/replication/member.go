@@ -104,6 +104,8 @@ type chain struct {
 	awaitsAdoption bool
 	// hasCaughtUp is true once an owner has had all entries of the other owners. It stays true if it falls behind later.
 	hasCaughtUp bool
+	// migrated has the entries that a converted log needs before it can have caught up; see awaitMigratedEntries.
+	migrated segment.Lengths
 	// isJoining is true while a new owner catches up with a log that other members have had for some time. It takes no items until then.
 	isJoining bool
 	// wantsItems is that of the last cursor. declined lists the segments of which it had none when that became true.

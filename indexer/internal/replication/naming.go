@@ -20,6 +20,7 @@ import (
 	"github.com/signpost-index/signpost/internal/base/wait"
 	"github.com/signpost-index/signpost/internal/cluster/fetch"
 	"github.com/signpost-index/signpost/internal/cluster/lost"
+	"github.com/signpost-index/signpost/internal/content/segment"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -31,6 +32,8 @@ const (
 	maxAsked = 64
 	// namingPatience is how long a member waits for the others before it warns, and between its warnings.
 	namingPatience = 15 * time.Second
+	// migratedEntriesWait is how long a member waits for the offers of those with which it has named its items.
+	migratedEntriesWait = time.Minute
 )
 
 var errOtherMember = errors.New("another indexer responds at its address")
@@ -127,6 +130,47 @@ func (m *Member) findUnnamed(ctx context.Context) (listers map[peer.ID]map[peer.
 		absence = errs[i]
 	}
 	return listers, absence
+}
+
+// awaitMigratedEntries keeps the member from reading a chain until its log has the given entries. The members can name their items before
+// they have connected to each other's streams, and a reader that does not know of a migrated item fetches its content again.
+func (m *Member) awaitMigratedEntries(publisher peer.ID, lengths segment.Lengths) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	c := m.chains[publisher]
+	if c == nil {
+		return
+	}
+	c.migrated = lengths
+	time.AfterFunc(migratedEntriesWait, func() {
+		m.mu.Lock()
+		defer m.mu.Unlock()
+		c.migrated = nil
+		m.reconsider(publisher)
+	})
+}
+
+// noteMigratedEntries ends that wait if the entries have arrived.
+func (m *Member) noteMigratedEntries(publisher peer.ID) {
+	m.mu.Lock()
+	c := m.chains[publisher]
+	var awaited segment.Lengths
+	if c != nil {
+		awaited = c.migrated
+	}
+	m.mu.Unlock()
+	if awaited == nil {
+		return
+	}
+	own := m.logs.Lengths(publisher)
+	for id, length := range awaited {
+		if own[id] < length {
+			return
+		}
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	c.migrated = nil
 }
 
 // hasNamedOwner reports whether a connected member has a publisher's log, and is not waiting for names.

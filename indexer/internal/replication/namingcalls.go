@@ -69,6 +69,7 @@ type localStore struct {
 
 // Finish also lets the member follow the other owners.
 func (s localStore) Finish(ctx context.Context, publisher peer.ID, result store.MigrationResult) error {
+	s.m.awaitMigratedEntries(publisher, result.Lengths)
 	err := s.Migration.Finish(ctx, publisher, result)
 	s.m.cfg.Store.ChangeLog.Note(publisher)
 	s.m.restartWants(publisher)

@@ -40,8 +40,8 @@
 //     items. The reports omit unnamed items, so a miss is inconclusive while a member that has listed any publisher is down.
 //  3. For each listed publisher, one indexer calls [Name] with all members, and repeats that after an error. The others serve the methods
 //     of [Member] for it. The caller should wait for members that are down, because the items of an omitted one are stored twice.
-//  4. All members that knew the publisher are now its owners. They follow each other as usual, and the reader starts once no owner is
-//     ahead of it (placement.Census). The planner makes the surplus owners holders.
+//  4. All members that knew the publisher are now its owners. They follow each other as usual, and the reader starts once it has the
+//     entries in Result.Lengths. The planner makes the surplus owners holders.
 //
 // A store that returns later, or a restored snapshot, takes the same steps, and is then the only member that Name does not ignore.
 //

@@ -128,6 +128,8 @@ func (p *Page) check(after Key) error {
 // Result is what a member learns when all items of a publisher have their names.
 type Result struct {
 	Progress facts.Progress // that of the whole pool
+	// Lengths has the items and the ledgers of all members. A walk without them would store some of those items a second time.
+	Lengths segment.Lengths
 	// IsRedundant is true if the member is to delete its ledger, because another member's says the same.
 	IsRedundant bool
 }

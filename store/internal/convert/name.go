@@ -261,9 +261,15 @@ func (n *namer) finish(ctx context.Context) error {
 			kept = append(kept, p)
 		}
 	}
-	progress := commonProgress(kept)
+	result := Result{Progress: commonProgress(kept), Lengths: make(segment.Lengths)}
+	for _, p := range kept {
+		for id, length := range p.summary.Lengths {
+			result.Lengths[id] = max(result.Lengths[id], length)
+		}
+	}
 	for i, p := range slices.Concat(redundant, kept) {
-		if err := p.Finish(ctx, n.publisher, Result{Progress: progress, IsRedundant: i < len(redundant)}); err != nil {
+		result.IsRedundant = i < len(redundant)
+		if err := p.Finish(ctx, n.publisher, result); err != nil {
 			return p.wrap(err)
 		}
 	}
