@@ -20,8 +20,9 @@ const (
 )
 
 // TestUpgradeRecoversOutgrownPools lets an older release fill a pool with duplicates.
-// After the upgrade, the operator only adds the machines that health asks for. All content must then be findable and replicated, almost no
-// duplicates may remain, and the freed space must be usable. No lookup may get a wrong answer.
+// After the upgrade, the operator only adds the machines that health asks for. All content must then be findable and replicated, and the freed
+// space must be usable. Almost no duplicates may remain, unless the old stores have divided their contexts differently. No lookup may get a
+// wrong answer.
 func TestUpgradeRecoversOutgrownPools(t *testing.T) {
 	t.Parallel()
 	older := os.Getenv(olderEnv)
@@ -32,12 +33,14 @@ func TestUpgradeRecoversOutgrownPools(t *testing.T) {
 		name     string
 		replicas int
 		create   func(*outgrownPool)
+		// isDivided is true if the old stores divide the contexts differently. The migration then keeps and replicates all of their records.
+		isDivided bool
 	}{
-		{"first-sync", 1, outgrowFirstSync},
-		{"gap", 2, outgrowChainWithGap},
-		{"lost-entries", 2, handOffLostEntries},
-		{"lost-machine", 2, loseFrozenMachine},
-		{"skip", 2, skipWithEqualReplicas},
+		{"first-sync", 1, outgrowFirstSync, false},
+		{"gap", 2, outgrowChainWithGap, false},
+		{"lost-entries", 2, handOffLostEntries, false},
+		{"lost-machine", 2, loseFrozenMachine, false},
+		{"skip", 2, skipWithEqualReplicas, true},
 	} {
 		t.Run(state.name, func(t *testing.T) {
 			t.Parallel()
@@ -45,11 +48,16 @@ func TestUpgradeRecoversOutgrownPools(t *testing.T) {
 			state.create(p)
 			load, stopLookups := p.startLookups()
 			p.endPhase(load, "before the upgrade")
+			oldEntries := p.storedEntries()
 			p.upgradeAll()
 			p.endPhase(load, "during the upgrade")
 			p.followHealth()
 			p.endPhase(load, "during the recovery")
-			p.awaitCleanup()
+			limit := int(maxStoredRatio * float64(p.neededEntries()))
+			if state.isDivided {
+				limit = p.replicas * oldEntries
+			}
+			p.awaitCleanup(limit)
 			p.endPhase(load, "during the cleanup")
 			p.checkReplicas()
 			load.endPhase("at the end")
@@ -172,10 +180,18 @@ func (p *outgrownPool) followHealth() {
 	})
 }
 
-// awaitCleanup waits until the pool has dropped its surplus, and has freed the space.
-func (p *outgrownPool) awaitCleanup() {
-	p.await("the duplicates are deleted", p.checkStored)
+// awaitCleanup waits until the pool has dropped its surplus down to a number of entries, and has freed the space.
+func (p *outgrownPool) awaitCleanup(limit int) {
+	p.await("the duplicates are deleted", func() error {
+		if stored, needed := p.storedEntries(), p.neededEntries(); stored < needed || stored > limit {
+			return fmt.Errorf("the stores have %d entries, want %d to %d", stored, needed, limit)
+		}
+		return nil
+	})
 	for _, m := range p.machines {
+		if m.isPaused { // an operator's freeze never ends automatically
+			m.runOK("unfreeze")
+		}
 		p.await(m.Name+" frees the space", func() error {
 			if live, all := m.entries(); m.isFrozen() && (live == 0 || all > 2*live) {
 				return fmt.Errorf("it is still frozen, with %d entries and %d deleted ones", live, all-live)
@@ -185,22 +201,23 @@ func (p *outgrownPool) awaitCleanup() {
 	}
 }
 
-// checkStored compares the entries in all stores with those of all replicas.
-func (p *outgrownPool) checkStored() error {
-	stored, needed := 0, 0
+// storedEntries returns the number of live entries in all stores.
+func (p *outgrownPool) storedEntries() (entries int) {
 	for _, m := range p.machines {
 		live, _ := m.entries()
-		stored += live
+		entries += live
 	}
+	return entries
+}
+
+// neededEntries returns the number of entries in all replicas of the chain.
+func (p *outgrownPool) neededEntries() (entries int) {
 	for _, ad := range p.chain.Ads {
 		if !ad.Gone {
-			needed += len(ad.Multihashes) * p.replicas
+			entries += len(ad.Multihashes) * p.replicas
 		}
 	}
-	if stored < needed || float64(stored) > maxStoredRatio*float64(needed) {
-		return fmt.Errorf("the stores have %d entries, want 1 to %g times %d", stored, maxStoredRatio, needed)
-	}
-	return nil
+	return entries
 }
 
 // checkReplicas looks up all entries in the pool, and counts the machines that have each advertisement's content.

@@ -55,6 +55,8 @@ type smallMachine struct {
 	*harness.Served
 	member *membership.Client
 	api    *admin.Client // it works only after the upgrade, because an older release sends no protocol number
+	// isPaused is true if the operator has frozen the machine.
+	isPaused bool
 }
 
 // startOutgrownPool starts one machine for each replica, with the older binary.
@@ -171,6 +173,7 @@ func (p *outgrownPool) lose(n int, block cid.Cid) {
 func (p *outgrownPool) freeze(machines ...*smallMachine) {
 	for _, m := range machines {
 		m.runOK("freeze")
+		m.isPaused = true
 	}
 }
 
