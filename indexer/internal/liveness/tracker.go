@@ -216,6 +216,23 @@ func (t *Tracker) Reached(id peer.ID, err error) {
 	t.wakeUp()
 }
 
+// ReachedByMember records that another member of the pool has fetched a new head, which ends the publisher's silence. If this indexer's
+// own last attempt has failed, that stays so: health must show an indexer that could not take over the chain.
+func (t *Tracker) ReachedByMember(id peer.ID) {
+	t.mu.Lock()
+	e := t.entries[id]
+	isCutOff := e != nil && e.st.Phase == store.PhaseActive && Unanswered(e.st)
+	if isCutOff {
+		e.st.Silent, e.unconfirmed = 0, 0
+		t.changed[id] = true
+		t.publish(id, e)
+	}
+	t.mu.Unlock()
+	if !isCutOff {
+		t.Reached(id, nil)
+	}
+}
+
 // recordFailure records a failed attempt to reach a publisher. The caller holds mu.
 func (t *Tracker) recordFailure(id peer.ID, e *publisherEntry, now time.Time) {
 	c := t.cfg.withOverrides(e.st)

@@ -170,7 +170,7 @@ func (m *Member) applyUpdate(ctx context.Context, publisher peer.ID, cursor stor
 	}
 	st.SyncShortly()
 	if u.Progress != nil && u.Progress.Newest.Defined() && cursor.Progress.Newest.Defined() && u.Progress.Newest != cursor.Progress.Newest {
-		m.cfg.Liveness.Reached(publisher, nil)
+		m.cfg.Liveness.ReachedByMember(publisher)
 	}
 	if m.Duty(publisher) != placement.Follow && len(u.Entries) > 0 {
 		m.reconcile(publisher)
