@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"net/http"
 	"sync"
+	"syscall"
 	"time"
 
 	"github.com/libp2p/go-libp2p/core/peer"
@@ -94,9 +95,11 @@ func (l *link) run(ctx context.Context) {
 	for failures := 1; ; failures++ {
 		err := l.follow(ctx, l.url)
 		wasConnected := l.disconnect()
-		if detour := l.detour(failures); !wasConnected && detour != "" && ctx.Err() == nil {
+		// Until a silent connection is replaced, both members read their chains, and each has items that the other does not.
+		needsDetour := !wasConnected || isSilence(err)
+		if detour := l.detour(failures); needsDetour && detour != "" && ctx.Err() == nil {
 			err = errors.Join(err, l.follow(ctx, detour))
-			wasConnected = l.disconnect()
+			wasConnected = l.disconnect() || wasConnected
 		}
 		if wasConnected {
 			failures = 1
@@ -129,6 +132,9 @@ func (l *link) disconnect() (wasConnected bool) {
 }
 
 var errSilent = errors.New("it does not respond")
+
+// isSilence reports whether a connection has ended because nothing arrived, according to the link's timer or to the kernel.
+func isSilence(err error) bool { return errors.Is(err, errSilent) || errors.Is(err, syscall.ETIMEDOUT) }
 
 // follow connects to a base URL, and applies the other member's updates until the connection fails.
 func (l *link) follow(ctx context.Context, route string) error {
