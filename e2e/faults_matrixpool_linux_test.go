@@ -2,9 +2,9 @@ package e2e
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"net/http"
 	"path/filepath"
 	"slices"
@@ -12,6 +12,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/ipfs/go-cid"
 
 	"github.com/signpost-index/signpost/announce/message"
 	"github.com/signpost-index/signpost/api/admin"
@@ -233,10 +235,11 @@ func (p *redundantPool) heal() {
 }
 
 // operate runs a "signpost pool" subcommand against the primary assigner.
-func (p *redundantPool) operate(args ...string) {
+func (p *redundantPool) operate(args ...string) (output string) {
 	p.T.Helper()
 	command := []string{harness.Binary, "pool"}
-	p.Outside.Run(slices.Concat(command, args, []string{"--admin", p.primary.URL(harness.NetAdminPort), "--admin-token-file", p.Token})...)
+	flags := []string{"--admin", p.primary.URL(harness.NetAdminPort), "--admin-token-file", p.Token}
+	return p.Outside.Run(slices.Concat(command, args, flags)...)
 }
 
 // publishLarge adds a large publisher, waits until two indexers have its content, and takes it offline. Further replicas must then be
@@ -269,8 +272,9 @@ func (p *redundantPool) awaitReplicas(b *harness.Ledger) {
 			if err != nil {
 				return err
 			}
-			body, err := io.ReadAll(resp.Body)
-			if errors.Join(err, resp.Body.Close()) == nil && strings.Contains(string(body), b.Head.String()) {
+			var provider struct{ LastAdvertisement cid.Cid }
+			err = json.NewDecoder(resp.Body).Decode(&provider)
+			if errors.Join(err, resp.Body.Close()) == nil && provider.LastAdvertisement == b.Head {
 				replicas++
 			}
 		}

@@ -8,6 +8,8 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/multiformats/go-multihash"
+
 	"github.com/signpost-index/signpost/api/health"
 	"github.com/signpost-index/signpost/e2e/internal/harness"
 )
@@ -178,40 +180,43 @@ func dropped(l link) matrixRow {
 // drops the connection of that copy.
 func droppedCopy() matrixRow {
 	row := matrixRow{name: "connection of a copy between indexers dropped", network: true}
-	var source, target *harness.NetDaemon
+	var target *harness.NetDaemon
+	var copied multihash.Multihash
 	row.prepare = func(p *redundantPool) {
 		large := p.publishLarge()
+		copied = large.Ads[0].Multihashes[0]
+		for _, ix := range p.indexers {
+			if lookUpOnNetwork(p.NetPool, ix, copied, http.StatusNotFound) == nil {
+				target = ix
+				continue
+			}
+			// A new owner would otherwise get the content from the reader's memory, without a copy.
+			ix.Proc.Stop()
+			ix.Restart()
+			p.awaitReplicas(large)
+		}
 		for _, ix := range p.indexers {
 			for _, peer := range p.indexers {
 				ix.DropFrom(peer.NetMachine, "limit rate over 100 kbytes/second") // throttle the copy so that it lasts long enough
 			}
 		}
-		for _, ix := range p.indexers {
-			if lookUpOnNetwork(p.NetPool, ix, large.Ads[0].Multihashes[0], http.StatusNotFound) == nil {
-				target = ix
-			}
-		}
 		p.operate("replication", large.ID.String(), "3")
 		harness.Eventually(p.T, "the copy starts", func() error {
-			for _, ix := range p.indexers {
-				if strings.Contains(ix.Proc.Log(), "another indexer copies content") {
-					source = ix
-				}
-			}
-			if source == nil || target == nil {
-				return fmt.Errorf("no indexer copies the content of %s", large.ID)
+			if list := p.operate("list"); target == nil || !strings.Contains(list, "copying ") {
+				return fmt.Errorf("no indexer copies the content of %s:\n%s", large.ID, list)
 			}
 			return nil
 		})
 	}
 	row.inject = func(p *redundantPool) func() {
-		target.DropConnections(source.NetMachine)
+		for _, source := range p.indexers {
+			if source != target {
+				target.DropConnections(source.NetMachine)
+			}
+		}
 		return func() {
 			harness.Eventually(p.T, "the copy completes", func() error {
-				if !strings.Contains(target.Proc.Log(), `"finished copying content"`) {
-					return fmt.Errorf("%s is still copying", target.Name)
-				}
-				return nil
+				return lookUpOnNetwork(p.NetPool, target, copied, http.StatusOK)
 			})
 		}
 	}

@@ -115,7 +115,7 @@ func serveRows() []matrixRow {
 	for _, c := range []component{thePrimary, theStandby, theThird} {
 		add(health.PoolNodeSilent, killed(c), hung(c), cutOffFromMembers(c))
 	}
-	add(health.PoolNodeSilent, isolated(thePrimary), partitioned(link{thePrimary, theStandby}), partitioned(link{thePrimary, theThird}))
+	add(health.PoolNodeSilent, isolated(thePrimary), cutOffFromPrimary(theStandby), cutOffFromPrimary(theThird))
 	add(health.PublishersUnreachable, partitioned(link{thePrimary, thePublishers}))
 	add("", partitioned(link{thePrimary, theBalancer}), dropped(link{thePrimary, theStandby}), dropped(link{thePrimary, theThird}))
 	add("", restarted(thePrimary), damaged(thePrimary, "store", "store/rows/MANIFEST-*"))
@@ -141,6 +141,14 @@ func cutOffFromMembers(c component) matrixRow {
 		}
 		return p.heal
 	}
+	return row
+}
+
+// cutOffFromPrimary returns a row in which two machines can reach each other only through the third.
+func cutOffFromPrimary(c component) matrixRow {
+	row := partitioned(link{thePrimary, c})
+	// Each machine has items that the other does not, until their connection has timed out after 6 seconds, and they have reported again.
+	row.outage = 10 * time.Second
 	return row
 }
 
