@@ -51,6 +51,13 @@ var chainEvents = []event{
 	{8, "fork P {1,2,4}"},
 }
 
+const (
+	longTurnover = "turnover p-small 500"
+	// longLogMachineKiB is the size of the smallest machine in a history with longTurnover. An owner needs the whole log, and that of 2,000
+	// removed contexts takes 340 KiB, with as much again reserved for compactions.
+	longLogMachineKiB = 1280
+)
+
 // incidents are the faults and commands of a life history. They happen one at a time.
 var incidents = []event{
 	{3, "{crash,stop,hang} I ... wait {1s,40s,6m}"},
@@ -58,9 +65,9 @@ var incidents = []event{
 	{1, "cut I publishers ... wait {20s,2m}"},
 	{4, "... fill I {10s,1m} {,full} ..."},
 	{1, "disk I {read-only,stalled} ... wait 20s"},
-	// The rows of 2,000 removed contexts would fill a sixth of a machine. They arrive in rounds, because a single backlog of that length
-	// needs more than the smaller quotas, whatever its content; see doc/manual/sizing.md.
-	{1, strings.Repeat("turnover p-small 500; grow; ", 3) + "turnover p-small 500"},
+	// The removed contexts arrive in rounds, because a single backlog of that length needs more than the quotas, whatever its content; see
+	// doc/manual/sizing.md.
+	{1, strings.Repeat(longTurnover+"; grow; ", 3) + longTurnover},
 
 	{2, "at primary freeze I ... wait {5s,1m}; at primary unfreeze I"},
 	{1, "freeze I ... wait {5s,1m}; unfreeze I"},
@@ -161,6 +168,11 @@ func generateLife(seed uint64, serve bool, focus *regexp.Regexp) script {
 	g.revive(slices.DeleteFunc(departed, func(c *lifeChain) bool { return !c.isDead || g.IntN(2) == 0 })...)
 	g.addIncident()
 	g.append("audit; retire I; settle; probe J")
+	if slices.Contains(g.script.steps, longTurnover) {
+		for i, size := range g.script.shape.sizesKiB {
+			g.script.shape.sizesKiB[i] = max(size, longLogMachineKiB)
+		}
+	}
 	return g.script
 }
 
