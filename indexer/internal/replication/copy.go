@@ -179,7 +179,7 @@ func (c *copier) copy(ctx context.Context, b *batch) error {
 	if err := m.hold(b.publishers); err != nil {
 		return err
 	}
-	if err := m.inheritSilence(ctx, b.url, b.publishers); err != nil {
+	if err := m.inheritLiveness(ctx, b.url, b.publishers); err != nil {
 		return err
 	}
 	defer m.renewWants(b.publishers...) // a holder's cursor may have moved back, and an owner can get further items from the stream
@@ -191,8 +191,9 @@ func (c *copier) copy(ctx context.Context, b *batch) error {
 	return m.cfg.Store.Copies.Copy(ctx, source, b.segments)
 }
 
-// inheritSilence takes over how long some publishers have been unresponsive for the source of a copy, so that hidden content stays hidden.
-func (m *Member) inheritSilence(ctx context.Context, url string, publishers []peer.ID) error {
+// inheritLiveness takes over how long some publishers have been unresponsive for the source of a copy, so that hidden content stays hidden.
+// It also takes the addresses that this member does not know, because a publisher that no member can poll never expires.
+func (m *Member) inheritLiveness(ctx context.Context, url string, publishers []peer.ID) error {
 	for batch := range slices.Chunk(publishers, perMessage) {
 		var response reports
 		callCtx, cancel := context.WithTimeout(ctx, callTimeout)
@@ -202,6 +203,9 @@ func (m *Member) inheritSilence(ctx context.Context, url string, publishers []pe
 			return err
 		}
 		for _, publisher := range batch {
+			if len(m.cfg.Store.PublisherAddrs(publisher)) == 0 {
+				m.takeAddrs(publisher, response.Addrs[publisher])
+			}
 			m.cfg.Liveness.Inherit(publisher, response.Silences[publisher])
 		}
 	}

@@ -75,7 +75,7 @@ func (m *Member) reportsOf(_ context.Context, publishers []peer.ID) (any, error)
 		return nil, store.ErrInvalid
 	}
 	response := reports{ID: m.cfg.Self, Zone: m.cfg.Zone, IsDamaged: m.cfg.IsDamaged(), Reports: make([]segment.Report, len(publishers))}
-	response.Silences = make(map[peer.ID]time.Duration)
+	response.Silences, response.Addrs = make(map[peer.ID]time.Duration), make(map[peer.ID][]string)
 	for i, publisher := range publishers {
 		if silence := m.cfg.Liveness.Silence(publisher); silence > 0 {
 			response.Silences[publisher] = silence
@@ -83,6 +83,7 @@ func (m *Member) reportsOf(_ context.Context, publishers []peer.ID) (any, error)
 		if m.role(publisher) == 0 {
 			continue // the store may be about to delete what it still has
 		}
+		response.Addrs[publisher] = m.cfg.Store.PublisherAddrs(publisher)
 		var err error
 		if response.Reports[i], err = m.logs.Report(publisher); err != nil {
 			return nil, err

@@ -110,6 +110,7 @@ type reports struct {
 	IsDamaged bool
 	Reports   []segment.Report
 	Silences  map[peer.ID]time.Duration // how long the publishers that are unresponsive have been so
+	Addrs     map[peer.ID][]string      // where the publishers have been reached
 }
 
 // pageRequest is the request at numbersPath and itemsPath.
