@@ -22,6 +22,8 @@ type coverageReport struct {
 	header *admin.Coverage
 	// replicated is the value for which the checkpoints were last passed to Config.Replica.
 	replicated bool
+	// lastReplicas is header.Replicas as of the last update that could read whether all content is assigned.
+	lastReplicas int
 }
 
 // page returns the report for a client with the given cursor, with a limited number of entries. r.header must not be nil.
@@ -61,7 +63,8 @@ func (k *Keeper) pollCoverage(ctx context.Context, cursor string, limit int) (ad
 	return r.page(cursor, limit), nil
 }
 
-// LastCoverage returns the newest successful result of Coverage, or nil. It outlasts damage that makes the roles unreadable.
+// LastCoverage returns the newest successful result of Coverage, or nil. It outlasts damage that makes the roles unreadable, or the
+// rows that show whether all content is assigned.
 func (k *Keeper) LastCoverage() *admin.Coverage {
 	r := &k.covered
 	r.mu.Lock()
@@ -69,7 +72,9 @@ func (k *Keeper) LastCoverage() *admin.Coverage {
 	if r.header == nil {
 		return nil
 	}
-	return new(r.page("", unpaged))
+	c := r.page("", unpaged)
+	c.Replicas = r.lastReplicas
+	return &c
 }
 
 // updateCoverage brings k.covered up to date. The caller must hold its lock.
@@ -103,8 +108,15 @@ func (k *Keeper) updateCoverage() error {
 	c.Damaged = k.cfg.Damage.Detail() != ""
 	c.Releasing = k.notice.isActive()
 	k.cfg.Replica.Reported(states, ended, time.Now())
-	if replicated && k.cfg.Reconciler.Unassigned(context.Background(), c.Version) == nil {
+	var unassigned *admin.Unassigned
+	if replicated {
+		unassigned = k.cfg.Reconciler.Unassigned(context.Background(), c.Version)
+	}
+	if replicated && unassigned == nil {
 		c.Replicas = k.cfg.Replica.ReliableReplicas()
+	}
+	if unassigned == nil || !unassigned.Unreadable {
+		r.lastReplicas = c.Replicas
 	}
 	r.header = &c
 	return nil
