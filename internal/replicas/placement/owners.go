@@ -49,10 +49,18 @@ func (pl *planner) planOwners(publisher peer.ID) (owners []*Member) {
 		pl.noteUnplacedLog(publisher, logBytes, filter(owners, hasRoom))
 	}
 
+	var lastResort *Member
+	if !slices.ContainsFunc(owners, hasRoom) {
+		lastResort = pl.drainingWithRoom(publisher)
+	}
 	newcomers := filter(owners, func(m *Member) bool { return !slices.Contains(pl.reporting[publisher], m) })
 	for _, m := range slices.Concat(pl.reporting[publisher], newcomers) {
 		switch isChosen := slices.Contains(owners, m); {
 		case m.IsDown:
+		case m == lastResort:
+			if !hasLog(m) {
+				pl.add(m, Step{Verb: Own, Publisher: publisher, Bytes: logBytes})
+			}
 		case isChosen && (!hasLog(m) || m.Closed[publisher] && hasRoom(m)):
 			pl.add(m, Step{Verb: Own, Publisher: publisher, Bytes: logBytes})
 			pl.Policy.Assign(m.ID, publisher)
@@ -61,6 +69,18 @@ func (pl *planner) planOwners(publisher peer.ID) (owners []*Member) {
 		}
 	}
 	return owners
+}
+
+// drainingWithRoom returns a draining member that can store a publisher's new content, or nil. The member must still have items of that
+// publisher, so that its drain has to wait for room anyway.
+func (pl *planner) drainingWithRoom(publisher peer.ID) *Member {
+	for _, m := range pl.reporting[publisher] {
+		hasRoom := !m.IsDown && m.Room > 0 && !m.Closed[publisher]
+		if m.IsDraining && hasRoom && m.Reports[publisher].HasItems() && pl.Policy.Allows(m.ID, publisher) {
+			return m
+		}
+	}
+	return nil
 }
 
 // noteUnplacedLog adds a cramped publisher to Plan.UnplacedLogs if the size of its log is the obstacle. fit are its owners with room.
