@@ -181,7 +181,8 @@ func (t *Tx) checkSegment(number uint32) {
 	if local.N != s.Local.N || local.Last > s.Local.Last || multihashes != s.Multihashes {
 		t.corrupt("the store has the items %+v with %d multihashes, but counts %+v with %d", local, multihashes, s.Local, s.Multihashes)
 	}
-	if (live.N != s.Live.N || live.Last > s.Live.Last || digest != s.LiveDigest) && !t.isVoid(s.ID) {
+	isDigestWrong := digest != s.LiveDigest && !s.IsDigestUnknown
+	if (live.N != s.Live.N || live.Last > s.Live.Last || isDigestWrong) && !t.isVoid(s.ID) {
 		t.corrupt("the segment has the live items %+v with the digest %x, but counts %+v with %x", live, digest, s.Live, s.LiveDigest)
 	}
 }

@@ -74,6 +74,9 @@ func (t *Tx) countLive(e *entry) {
 		s.Live.Remove()
 		s.LiveDigest -= fingerprint(e.Ad)
 	}
+	if s.IsDigestUnknown {
+		s.LiveDigest = 0
+	}
 }
 
 // fingerprint returns an item's part of rows.Segment.LiveDigest. The IDs are keyed hashes, so a publisher cannot construct equal sums.

@@ -28,13 +28,18 @@ func (c *Store) Report(publisher peer.ID) (report segment.Report, err error) {
 }
 
 // LiveDigest returns a digest of the advertisements that have live items in the durable state of a log. Unlike names, it can be compared
-// between logs that have fetched the chain independently. It is 0 if the log has no items, or has several of one advertisement.
+// between logs that have fetched the chain independently. It is 0 if it is unknown, or if the log has no items or several of one
+// advertisement.
 func (c *Store) LiveDigest(publisher peer.ID) (digest uint64, err error) {
 	err = c.viewDurable(publisher, func(t *Tx) {
 		if t.hasDuplicates() {
 			return
 		}
 		for _, s := range t.liveSegments() {
+			if s.IsDigestUnknown && s.Live.N > 0 {
+				digest = 0
+				return
+			}
 			digest += s.LiveDigest
 		}
 	})

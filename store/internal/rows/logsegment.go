@@ -18,8 +18,10 @@ type Segment struct {
 	// Live counts the live items. Local counts those whose postings the store has, and Multihashes is their total size.
 	Live, Local ItemCount
 	Multihashes uint64
-	// LiveDigest is the sum of the fingerprints of the live items' advertisements.
-	LiveDigest uint64
+	// LiveDigest is the sum of the fingerprints of the live items' advertisements. It is 0 if IsDigestUnknown is true, which is so
+	// for a row that was written without it.
+	LiveDigest      uint64
+	IsDigestUnknown bool
 	// Have is the number up to which the store has the postings of each item, unless some member has applied its Killed entry.
 	Have uint32
 	// IsLeaving is true if the store no longer promises to keep the items.
@@ -77,8 +79,11 @@ type Incoming struct {
 }
 
 func (w *Segment) fields(c *codec) {
-	isCopying := w.Incoming.Stage != NotCopying
-	c.flags(&w.IsReplaying, &w.IsLeaving, &w.IsDropping, &isCopying)
+	isCopying, hasDigest := w.Incoming.Stage != NotCopying, !w.IsDigestUnknown
+	c.flags(&w.IsReplaying, &w.IsLeaving, &w.IsDropping, &isCopying, &hasDigest)
+	if c.reading {
+		w.IsDigestUnknown = !hasDigest
+	}
 	c.clock(&w.ID.Born, 0)
 	c.uvarint(&w.ID.Nonce)
 	c.clock(&w.LastTime, w.ID.Born)
@@ -88,7 +93,9 @@ func (w *Segment) fields(c *codec) {
 		c.uint32(n)
 	}
 	c.uvarint(&w.Multihashes)
-	c.uvarint(&w.LiveDigest)
+	if hasDigest {
+		c.uvarint(&w.LiveDigest)
+	}
 	if isCopying {
 		c.byte((*byte)(&w.Incoming.Stage))
 		c.uint32(&w.Incoming.Through)
