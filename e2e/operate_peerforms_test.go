@@ -28,15 +28,18 @@ func TestOperatorsMayWritePeerIDsAsCIDs(t *testing.T) {
 		return file
 	}
 	preset, denied := harness.NewLedger(t, "preset as a CID"), harness.NewLedger(t, "denied as a CID")
+	replicated := harness.NewLedger(t, "replicated as a CID")
 	denylist := write("denylist", "provider "+asCID(denied.ID)+"\n")
 	ix := harness.StartIndexer(t, dir, "indexer", "--assigned-only", "--denylist", denylist)
 	p := &harness.Pool{Dir: dir, Indexers: []*harness.Indexer{ix}}
 	standby := harness.StartIndexer(t, dir, "standby", "--assigned-only")
-	p.File = harness.WritePoolLines(t, dir, harness.PoolLine(ix), harness.PoolLine(standby)+" standby preset="+asCID(preset.ID))
-	intents := write("intents", "# signpost intents 1\nreplication "+asCID(denied.ID)+" 2\n")
+	// The denied publisher has only one owner, because a second could report its advertisement as indexed before it has the content itself.
+	p.File = harness.WritePoolLines(t, dir,
+		harness.PoolLine(ix)+" preset="+asCID(denied.ID), harness.PoolLine(standby)+" standby preset="+asCID(preset.ID))
+	intents := write("intents", "# signpost intents 1\nreplication "+asCID(replicated.ID)+" 2\n")
 	p.StartAssigner(t, harness.AnyPort, "--intents", intents)
 
-	for b, owner := range map[*harness.Ledger]*harness.Indexer{preset: standby, denied: ix} {
+	for b, owner := range map[*harness.Ledger]*harness.Indexer{preset: standby, denied: ix, replicated: ix} {
 		b.Publish(1)
 		harness.CommandOK(t, "announce", "--publisher", asCID(b.ID), "--addr", b.Addr.String(), "--to", p.Announce)
 		harness.UntilIndexed(t, owner.Ingest, b.Head)
@@ -48,7 +51,7 @@ func TestOperatorsMayWritePeerIDsAsCIDs(t *testing.T) {
 		args []string
 		want string
 	}{
-		{[]string{"pool", "explain", asCID(denied.ID), "--admin", p.Admin}, "2 owners requested"},
+		{[]string{"pool", "explain", asCID(replicated.ID), "--admin", p.Admin}, "2 owners requested"},
 		{[]string{"pool", "events", "--publisher", asCID(preset.ID), "--admin", p.Admin}, preset.ID.String()},
 		{[]string{"status", "--publisher", asCID(preset.ID), "--admin", standby.Admin}, preset.ID.String()},
 		{[]string{"status", asCID(preset.ID), "--find", standby.Find}, preset.Head.String()},
