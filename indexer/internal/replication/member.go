@@ -5,6 +5,7 @@ import (
 	"errors"
 	"log/slog"
 	"net/http"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -358,7 +359,9 @@ func (m *Member) SetOrders(orders []roleops.Order) {
 	m.mu.Lock()
 	m.orders, m.ordersUntil = byPublisher, time.Now().Add(roleops.OrdersValidFor)
 	for publisher, order := range byPublisher {
-		if c := m.chains[publisher]; c != nil && len(c.declined) > 0 && len(order.Copies) > 0 {
+		c := m.chains[publisher]
+		isDeclined := func(ordered roleops.Copy) bool { return slices.Contains(c.declined, ordered.Segment) }
+		if c != nil && slices.ContainsFunc(order.Copies, isDeclined) {
 			m.renew(publisher) // the stream may still have the items
 		}
 	}

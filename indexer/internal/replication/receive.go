@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"slices"
 	"time"
 
@@ -85,7 +86,7 @@ func (l *link) prepareToHelp(publisher peer.ID, log *offeredLog) {
 	defer l.m.mu.Unlock()
 	log.awaitsHelpPause = false
 	if log.offer.Standing.IsStuck {
-		log.isCurrent = false
+		log.isCurrent, log.number = false, 0
 		l.renew(publisher)
 	}
 }
@@ -163,9 +164,11 @@ func (m *Member) applyUpdate(ctx context.Context, publisher peer.ID, cursor stor
 	if err := st.Stream.Apply(ctx, publisher, cursor, u); err != nil {
 		isExpected := slices.ContainsFunc([]error{store.ErrLogBusy, store.ErrConflict, store.ErrFailed, store.ErrClosed, context.Canceled},
 			func(target error) bool { return errors.Is(err, target) })
-		if !isExpected {
-			m.cfg.Log.Warn("cannot apply the entries of another member; will retry", "publisher", publisher, "err", err)
+		level := slog.LevelWarn
+		if isExpected {
+			level = slog.LevelDebug
 		}
+		m.cfg.Log.Log(ctx, level, "cannot apply the entries of another member; will retry", "publisher", publisher, "err", err)
 		return err
 	}
 	st.SyncShortly()

@@ -5,6 +5,7 @@ package replication
 import (
 	"context"
 	"encoding/gob"
+	"reflect"
 	"slices"
 	"time"
 
@@ -134,8 +135,11 @@ func (l *link) newWant(publisher peer.ID) (w want, ok bool) {
 		l.renewLater(publisher) // both would send the same entries
 		return w, false
 	}
-	l.lastNumber++
-	log.number, log.cursor = l.lastNumber, cursor
+	// A new number discards the update that is on its way. On a slow link, repeated wants would then keep every update from being applied.
+	if log.number == 0 || !reflect.DeepEqual(log.cursor, cursor) {
+		l.lastNumber++
+		log.number, log.cursor = l.lastNumber, cursor
+	}
 	c := m.chains[publisher]
 	takesProgress := c == nil || c.offer.Standing.Duty != placement.Read
 	return want{Publisher: publisher, Number: log.number, Cursor: cursor, IsUrgent: !log.isCurrent, TakesProgress: takesProgress}, true
