@@ -18,7 +18,7 @@ func (pl *planner) planOwners(publisher peer.ID) (owners []*Member) {
 	}
 	hasLog := func(m *Member) bool { return m.Reports[publisher].Role != segment.Holder }
 	hasRoom := func(m *Member) bool {
-		return hasLog(m) && m.Room > 0 && !m.Closed[publisher] || m.fitsLog(logBytes) && pl.Policy.Accepts(m.ID, publisher)
+		return hasLog(m) && m.Room > 0 && !m.Closed[publisher] || pl.fitsLog(m, logBytes) && pl.Policy.Accepts(m.ID, publisher)
 	}
 	isCandidate := func(m *Member) bool {
 		return !m.IsDraining && (hasLog(m) || hasRoom(m)) && pl.Policy.Allows(m.ID, publisher)
@@ -51,7 +51,7 @@ func (pl *planner) planOwners(publisher peer.ID) (owners []*Member) {
 
 	var lastResort *Member
 	if !slices.ContainsFunc(owners, hasRoom) {
-		lastResort = pl.drainingWithRoom(publisher)
+		lastResort = pl.drainingWithRoom(publisher, logBytes)
 	}
 	newcomers := filter(owners, func(m *Member) bool { return !slices.Contains(pl.reporting[publisher], m) })
 	for _, m := range slices.Concat(pl.reporting[publisher], newcomers) {
@@ -73,9 +73,10 @@ func (pl *planner) planOwners(publisher peer.ID) (owners []*Member) {
 
 // drainingWithRoom returns a draining member that can store a publisher's new content, or nil. The member must still have items of that
 // publisher, so that its drain has to wait for room anyway.
-func (pl *planner) drainingWithRoom(publisher peer.ID) *Member {
+func (pl *planner) drainingWithRoom(publisher peer.ID, logBytes uint64) *Member {
 	for _, m := range pl.reporting[publisher] {
-		hasRoom := !m.IsDown && m.Room > 0 && !m.Closed[publisher]
+		fitsLog := m.Reports[publisher].Role != segment.Holder || logBytes <= m.Room+pl.marginForLogs(m)
+		hasRoom := !m.IsDown && m.Room > 0 && !m.Closed[publisher] && fitsLog
 		if m.IsDraining && hasRoom && m.Reports[publisher].HasItems() && pl.Policy.Allows(m.ID, publisher) {
 			return m
 		}
@@ -87,7 +88,7 @@ func (pl *planner) drainingWithRoom(publisher peer.ID) *Member {
 func (pl *planner) noteUnplacedLog(publisher peer.ID, logBytes uint64, fit []*Member) {
 	tooSmall := filter(pl.staying, func(m *Member) bool {
 		isTaken := slices.ContainsFunc(fit, func(owner *Member) bool { return owner == m || m.Zone != "" && owner.Zone == m.Zone })
-		return !isTaken && m.accepts(0) && !m.fitsLog(logBytes) && pl.Policy.Allows(m.ID, publisher)
+		return !isTaken && m.accepts(0) && !pl.fitsLog(m, logBytes) && pl.Policy.Allows(m.ID, publisher)
 	})
 	if len(tooSmall) == 0 || slices.ContainsFunc(tooSmall, func(m *Member) bool { return pl.isEmpty[m] }) {
 		return

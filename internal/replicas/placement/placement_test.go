@@ -34,6 +34,8 @@ func member(words string) placement.Member {
 			report.Role = segment.Owner
 		case "log":
 			report.Segments[newer] = segment.Holding{Applied: 10, LogBytes: 120}
+		case "long-log":
+			report.Segments[newer] = segment.Holding{Applied: 10, LogBytes: 170}
 		case "older":
 			report.Segments[older] = complete
 		case "newer":
@@ -110,7 +112,11 @@ func TestPlan(t *testing.T) {
 		{"a partial replica is completed", "a owner older, b half, c owner", "b copies older a"},
 		{"an empty member uses its margin once", "a owner older newer, b owner small", "b copies older a, unplaced 100"},
 		{"any other keeps its margin", "a owner older newer, b owner older small", "unplaced 100"},
-		{"a log needs less of the margin", "a owner log, b small", "b owns"},
+		{"a log needs less of the margin", "a owner log older, b older small", "b owns"},
+		{"a log leaves room for content", "a owner long-log older, b older small", "cramped"},
+		{"an empty member uses all of its margin for a log", "a owner long-log, b small", "b owns"},
+		{"a draining member stores new content if no other can", "a owner log full, b older draining", "b owns, cramped, unplaced 200"},
+		{"it needs room for the log", "a owner long-log full, b older draining small", "cramped, unplaced 200"},
 		{"room is used once", "a owner older newer, b owner tight", "b copies older a, unplaced 100"},
 		{
 			"one scan serves all segments", "a newer full, b older newer draining full, c owner",

@@ -29,5 +29,14 @@ func (pl *planner) fitsSegment(m *Member, bytes uint64) bool {
 }
 
 // fitsLog reports whether a member has room for a log of the given size. A log has no postings, so it may use half of the margin. The
-// rest is for the publisher's new content.
-func (m *Member) fitsLog(bytes uint64) bool { return m.accepts(bytes - min(m.margin()/2, bytes)) }
+// rest is for the publisher's new content. An empty member may use all of it, so that it can replace a machine of the same size.
+func (pl *planner) fitsLog(m *Member, bytes uint64) bool {
+	return m.accepts(bytes - min(pl.marginForLogs(m), bytes))
+}
+
+func (pl *planner) marginForLogs(m *Member) uint64 {
+	if pl.isEmpty[m] {
+		return m.margin()
+	}
+	return m.margin() / 2
+}
