@@ -219,11 +219,19 @@ func (m *machine) noteContent() {
 	if m.proc == nil || m.proc.indexer == nil || m.proc.closed {
 		return
 	}
+	// No lookup shows where the records of an inactive publisher are. Without replicas, each indexer with items may have the only copy.
+	mayHideOnlyCopy := make(map[*publisher]bool)
+	for _, p := range m.w.publishers {
+		if p.isInactive() && cmp.Or(p.replicas, m.w.shape.replicas) == 1 {
+			log := m.coverageOf(p).Log
+			mayHideOnlyCopy[p] = log != nil && log.HasItems()
+		}
+	}
 	m.content = slices.DeleteFunc(slices.Clone(m.w.records), func(r *record) bool {
 		for range m.proc.indexer.Finder().Find(context.Background(), r.multihashes[0]) {
 			return false
 		}
-		return !r.provider().blocked && !(m.damaged && slices.Contains(m.content, r))
+		return !r.provider().blocked && !mayHideOnlyCopy[r.publisher] && !(m.damaged && slices.Contains(m.content, r))
 	})
 }
 
