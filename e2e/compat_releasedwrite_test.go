@@ -37,7 +37,7 @@ const oldHost = "127.0.0.8"
 //	(cd /tmp/release && go build -o /tmp/signpost-release ./cmd/signpost)
 //	SIGNPOST_WRITE_RELEASE=/tmp/signpost-release go test -C e2e -count 1 -run TestWriteReleasedData
 //
-// doc/reference/versions.md lists the commit that wrote each directory.
+// doc/reference/versions.md names a commit that writes each format.
 func TestWriteReleasedData(t *testing.T) {
 	old := os.Getenv(writeEnv)
 	if old == "" {
