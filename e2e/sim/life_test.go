@@ -53,9 +53,9 @@ var chainEvents = []event{
 
 const (
 	longTurnover = "turnover p-small 500"
-	// longLogMachineKiB is the size of the smallest machine in a history with longTurnover. An owner needs the whole log, and that of 2,000
-	// removed contexts takes 340 KiB, with as much again reserved for compactions.
-	longLogMachineKiB = 1280
+	// logKiBPerTurnover is the size that each machine has at least for each longTurnover of a history. An owner needs the whole log, and
+	// that of 500 removed contexts takes 85 KiB, with as much again reserved for compactions.
+	logKiBPerTurnover = 320
 )
 
 // incidents are the faults and commands of a life history. They happen one at a time.
@@ -168,10 +168,9 @@ func generateLife(seed uint64, serve bool, focus *regexp.Regexp) script {
 	g.revive(slices.DeleteFunc(departed, func(c *lifeChain) bool { return !c.isDead || g.IntN(2) == 0 })...)
 	g.addIncident()
 	g.append("audit; retire I; settle; probe J")
-	if slices.Contains(g.script.steps, longTurnover) {
-		for i, size := range g.script.shape.sizesKiB {
-			g.script.shape.sizesKiB[i] = max(size, longLogMachineKiB)
-		}
+	turnovers := strings.Count(strings.Join(g.script.steps, ";"), longTurnover)
+	for i, size := range g.script.shape.sizesKiB {
+		g.script.shape.sizesKiB[i] = max(size, turnovers*logKiBPerTurnover)
 	}
 	return g.script
 }
