@@ -14,7 +14,10 @@ func (c *Store) DeleteIfEmpty(st *state.Tx, publisher peer.ID) (bool, error) {
 	if l == nil || len(l.segments) > 0 || l.head.IsUnnamed {
 		return l == nil, nil
 	}
-	st.After(func() { delete(c.logs, publisher) })
+	st.After(func() {
+		delete(c.logs, publisher)
+		delete(c.behind, publisher) // without segments, the upkeep's remaining steps would find no rows
+	})
 	return true, st.Delete(rows.LogKey(rows.PrefixHead, l.number))
 }
 
