@@ -251,7 +251,8 @@ func (n *namer) needLedgerOf(item *Item) {
 	n.isNeeded[ledger] = true
 }
 
-// finish tells each member the result. Those with redundant ledgers come first, so that a repeated call still sees the ledgers that stay.
+// finish tells each member the result. Another call of Name sees only the members that have not been told, and must still find the ledgers
+// that stay, and the newest checkpoint. Those with redundant ledgers therefore come first, and the one that has come furthest last.
 func (n *namer) finish(ctx context.Context) error {
 	var kept, redundant []*participant
 	for _, p := range n.members {
@@ -267,6 +268,7 @@ func (n *namer) finish(ctx context.Context) error {
 			result.Lengths[id] = max(result.Lengths[id], length)
 		}
 	}
+	slices.Reverse(kept)
 	for i, p := range slices.Concat(redundant, kept) {
 		result.IsRedundant = i < len(redundant)
 		if err := p.Finish(ctx, n.publisher, result); err != nil {

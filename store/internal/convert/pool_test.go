@@ -223,6 +223,46 @@ func TestPowerLossAtEachCall(t *testing.T) {
 	}
 }
 
+// unfinishedMember fails the last call of Finish among the members that share its counter.
+type unfinishedMember struct {
+	convert.Member
+	callsLeft *int
+}
+
+func (m unfinishedMember) Finish(ctx context.Context, publisher peer.ID, result convert.Result) error {
+	if *m.callsLeft--; *m.callsLeft == 0 {
+		return errPowerLoss
+	}
+	return m.Member.Finish(ctx, publisher, result)
+}
+
+// TestRepeatedNamingKeepsTheNewestCheckpoint leaves one member to name its items alone. That also happens without a failure, if the member
+// starts its own call after the others have finished.
+func TestRepeatedNamingKeepsTheNewestCheckpoint(t *testing.T) {
+	p := newPool(t, storetest.Rand(t))
+	p.publish("ABCD")
+	p.addStores("++|", "++++", "++++")
+	callsLeft := len(p.nodes)
+	var members []convert.Member
+	for _, n := range p.nodes {
+		n.must(n.s.Close())
+		n.start()
+		n.must(n.migration.Scan(t.Context()))
+		members = append(members, unfinishedMember{n.migration, &callsLeft})
+	}
+	requireError(t, "the first call of Name", convert.Name(t.Context(), p.chain.publisher, members), errPowerLoss)
+	storetest.Must(t, convert.Name(t.Context(), p.chain.publisher, members))
+
+	want := p.nodes[1].reader.Reading(p.chain.publisher).Checkpoint
+	for _, n := range p.nodes {
+		if got := n.reader.Reading(p.chain.publisher); got.Checkpoint != want || got.Height != 4 {
+			t.Errorf("%s has the checkpoint %s at height %d, want %s at height 4", string(n.id), got.Checkpoint, got.Height, want)
+		}
+	}
+	p.settle()
+	p.check()
+}
+
 // randomStates returns an argument of node.ingest for the advertisements after the first taken ones, up to the number end.
 func randomStates(rng *rand.Rand, taken, end int) string {
 	states := []byte(strings.Repeat("<", taken) + strings.Repeat("+", end-taken))
