@@ -3,6 +3,7 @@ package control
 import (
 	"context"
 	"fmt"
+	"sync"
 	"time"
 
 	"github.com/libp2p/go-libp2p/core/peer"
@@ -46,6 +47,7 @@ func (ctl *Controller) discard(r *request) (Done, error) {
 	if r.err != nil {
 		return Done{DryRun: dry}, r.err
 	}
+	ctl.pollKeepers(r.Context(), publisher)
 	if err := pool.CheckDiscard(ctl.Pool.Registry.Members(time.Now()), m.ID(), publisher); err != nil {
 		return Done{DryRun: dry}, err
 	}
@@ -59,6 +61,18 @@ func (ctl *Controller) discard(r *request) (Done, error) {
 	ctx, cancel := context.WithTimeout(r.Context(), memberTimeout)
 	defer cancel()
 	return done, ctl.Pool.Planner.Discard(ctx, m.ID(), publisher)
+}
+
+// pollKeepers renews the reports of the members that have a role for a publisher. A replica would otherwise seem to be missing what
+// another has received between their polls.
+func (ctl *Controller) pollKeepers(ctx context.Context, publisher peer.ID) {
+	var polls sync.WaitGroup
+	for _, m := range ctl.Pool.Registry.Members(time.Now()) {
+		if m.Facts != nil && m.Facts.Role(publisher) != nil {
+			polls.Go(func() { ctl.Pool.Poller.PollNow(ctx, m.Admin) })
+		}
+	}
+	polls.Wait()
 }
 
 func describeDiscard(m pool.Seen, publisher peer.ID) string {
