@@ -111,7 +111,7 @@ type chain struct {
 	isJoining bool
 	// wantsItems is that of the last cursor. declined lists the segments of which it had none when that became true.
 	wantsItems  bool
-	declined    []segment.ID
+	declined    map[segment.ID]bool
 	isFollowed  bool      // see store.Stream.SetFollowed
 	updated     time.Time // when the last update arrived
 	replacement replacement
@@ -360,7 +360,7 @@ func (m *Member) SetOrders(orders []roleops.Order) {
 	m.orders, m.ordersUntil = byPublisher, time.Now().Add(roleops.OrdersValidFor)
 	for publisher, order := range byPublisher {
 		c := m.chains[publisher]
-		isDeclined := func(ordered roleops.Copy) bool { return slices.Contains(c.declined, ordered.Segment) }
+		isDeclined := func(ordered roleops.Copy) bool { return c.declined[ordered.Segment] }
 		if c != nil && slices.ContainsFunc(order.Copies, isDeclined) {
 			m.renew(publisher) // the stream may still have the items
 		}

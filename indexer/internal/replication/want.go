@@ -5,14 +5,13 @@ package replication
 import (
 	"context"
 	"encoding/gob"
+	"maps"
 	"reflect"
-	"slices"
 	"time"
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/internal/base/wait"
-	"github.com/signpost-index/signpost/internal/cluster/roleops"
 	"github.com/signpost-index/signpost/internal/content/segment"
 	"github.com/signpost-index/signpost/internal/replicas/placement"
 	"github.com/signpost-index/signpost/store"
@@ -150,31 +149,29 @@ func (l *link) newWant(publisher peer.ID) (w want, ok bool) {
 func (m *Member) cursor(publisher peer.ID, role store.Role) store.StreamCursor {
 	hasRoom := role == store.RoleOwner && m.cfg.Store.Takes(publisher)
 	segments := m.logs.Segments(publisher)
-	var declined []segment.ID
+	var declined map[segment.ID]bool
 	m.mu.Lock()
 	c := m.chains[publisher]
 	wantsItems := hasRoom && c != nil && !c.isJoining
 	if c != nil && wantsItems != c.wantsItems {
-		c.wantsItems, c.declined = wantsItems, nil
+		c.wantsItems, c.declined = wantsItems, make(map[segment.ID]bool)
 		for _, s := range segments {
 			if s.Have == 0 && s.Live.Last > 0 {
-				c.declined = append(c.declined, s.ID)
+				c.declined[s.ID] = true
 			}
 		}
 	}
 	if wantsItems {
-		c.declined = slices.DeleteFunc(c.declined, func(id segment.ID) bool {
-			return slices.ContainsFunc(m.orders[publisher].Copies, func(order roleops.Copy) bool { return order.Segment == id })
-		})
-		declined = slices.Clone(c.declined)
+		for _, order := range m.orders[publisher].Copies {
+			delete(c.declined, order.Segment)
+		}
+		declined = maps.Clone(c.declined)
 	}
 	m.mu.Unlock()
 
 	cursor := m.cfg.Store.Stream.Cursor(publisher, wantsItems)
-	for _, id := range declined {
-		if cursor.WantsItems {
-			cursor.Declined[id] = true
-		}
+	if cursor.WantsItems {
+		maps.Copy(cursor.Declined, declined)
 	}
 	return cursor
 }
