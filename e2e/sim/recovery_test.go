@@ -87,6 +87,19 @@ func (w *world) listedClones() (clones []*machine) {
 	return clones
 }
 
+// hasClones reports whether a clone is still a member, or is listed as one.
+func (w *world) hasClones() bool {
+	return slices.ContainsFunc(w.members(), func(m *machine) bool { return m.cloneOf != nil }) || len(w.listedClones()) > 0
+}
+
+func (w *world) unblockAll() {
+	for _, p := range w.publishers {
+		if p.blocked {
+			w.unblock(p)
+		}
+	}
+}
+
 // hasDestroyedContent reports whether the only replica of a record was on a destroyed disk, and its publisher no longer serves it.
 func (w *world) hasDestroyedContent() bool {
 	w.mu.Lock()
@@ -132,11 +145,8 @@ func (w *world) damageOf(m *machine) (damage string) {
 func (w *world) settle() {
 	w.heal()
 	time.Sleep(10 * time.Second)
-	for _, p := range w.publishers {
-		if p.blocked {
-			w.unblock(p)
-		}
-	}
+	hadClones := w.hasClones()
+	w.unblockAll()
 	w.awaitReturns()
 	start := time.Now()
 	nextRemedy, lastAction := start.Add(operatorPatience), start
@@ -146,6 +156,10 @@ func (w *world) settle() {
 		}
 		w.attendToDamage(start)
 		w.undoRestrictions()
+		if hadClones && !w.hasClones() {
+			hadClones = false
+			w.unblockAll() // the pool refuses to allow a deleted provider until the operator has removed the clones
+		}
 		defects := w.defects()
 		if len(defects) == 0 {
 			w.locked(func() {

@@ -138,7 +138,7 @@ func (m *machine) serveOnce(ctx, signaled context.Context, p *process, flags ser
 	defer public.Close()
 	defer poolPort.Close()
 	isSet := func(flag string) bool {
-		if flag == "any-publisher" && flags.settings.AnyPublisher { // a restored machine has only this flag
+		if flag == "any-publisher" && flags.settings.AnyPublisher { // most machines have only this flag
 			return true
 		}
 		return flags.settings.Replication > 0 && slices.Contains([]string{"replication", "grace", "allow-private", "any-publisher"}, flag)
@@ -221,6 +221,7 @@ func (m *machine) adminEndpoint(service membership.Service) (string, *http.Clien
 // joinThrough sets the flags with which the machine joins the pool of another, and copies that one's token.
 func (m *machine) joinThrough(other *machine) {
 	m.flags.join = []string{other.poolAddress()}
+	m.flags.settings.AnyPublisher = m.w.shape.anyPublisher // the setting ends when the last member that has it is removed
 	m.flags.tokenFile = filepath.Join(m.w.dir, m.name+"-token")
 	m.w.must(os.WriteFile(m.flags.tokenFile, other.currentImage()[membership.TokenFile], 0o600))
 }
