@@ -97,7 +97,10 @@ func (c *Checker) CheckRow(k, v []byte) error {
 		}
 		c.logs[key.Publisher] = l
 	}
-	t := c.store.newTx(c.reader, "", l)
+	return c.store.newTx(c.reader, "", l).inspect(func(t *Tx) { t.checkRow(k, key) })
+}
+
+func (t *Tx) checkRow(k []byte, key rows.LogKeyParts) {
 	switch k[0] {
 	case rows.PrefixHead:
 		t.checkHead()
@@ -126,7 +129,6 @@ func (c *Checker) CheckRow(k, v []byte) error {
 		e := t.subject(k)
 		t.require(e != nil && e.Op == key.Op && slices.Equal(t.subjectKeyOf(&e.Entry), k), "the entry has another subject")
 	}
-	return t.err
 }
 
 func (t *Tx) require(condition bool, problem string) {

@@ -27,7 +27,5 @@ func (c *Store) ViewIn(st *state.Tx, publisher peer.ID, fn func(*Tx)) error {
 	if l == nil {
 		return nil
 	}
-	t := c.newTx(st.Batch, publisher, l)
-	fn(t)
-	return t.err
+	return c.newTx(st.Batch, publisher, l).inspect(fn)
 }

@@ -293,10 +293,10 @@ func (c *Store) updateIn(st *state.Tx, publisher peer.ID, fn func(*Tx) error) er
 	}
 	t := c.newTx(st.Batch, publisher, l)
 	t.Rows, t.readOnly = st, false
-	if err := fn(t); err != nil || t.err != nil {
-		return errors.Join(t.err, err)
+	if err := t.run(fn); err != nil {
+		return err
 	}
-	return t.commit()
+	return t.run((*Tx).commit)
 }
 
 // View runs fn as a transaction that only reads a publisher's log.
@@ -312,8 +312,7 @@ func (c *Store) View(operation string, publisher peer.ID, fn func(*Tx) error) er
 		}
 		t := c.newTx(st.Batch, publisher, l)
 		t.Rows = st
-		err := fn(t)
-		return errors.Join(t.err, err)
+		return t.run(fn)
 	}))
 }
 
@@ -338,8 +337,6 @@ func (c *Store) viewDurable(publisher peer.ID, fn func(*Tx)) error {
 		if err != nil || l == nil {
 			return err
 		}
-		t := c.newTx(r, publisher, l)
-		fn(t)
-		return t.err
+		return c.newTx(r, publisher, l).inspect(fn)
 	}))
 }

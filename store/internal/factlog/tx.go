@@ -2,6 +2,7 @@ package factlog
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"maps"
 	"math"
@@ -74,6 +75,26 @@ func (c *cache[K, V]) add(key K, value V) {
 
 func (c *Store) newTx(r engine.Reader, publisher peer.ID, l *log) *Tx {
 	return &Tx{Head: l.head, store: c, reader: r, publisher: publisher, log: l, clock: l.clock, open: l.open, readOnly: true}
+}
+
+// run calls fn, and returns its error together with the transaction's. After a failure, fn continues with empty values, and may
+// dereference one. run then returns the failure instead of panicking, so that a damaged row does not end the process.
+func (t *Tx) run(fn func(*Tx) error) (err error) {
+	defer func() {
+		if t.Failed() && !errors.Is(err, t.err) {
+			_ = recover()
+			err = errors.Join(t.err, err)
+		}
+	}()
+	return fn(t)
+}
+
+// inspect is like run, for a function that returns no error.
+func (t *Tx) inspect(fn func(*Tx)) error {
+	return t.run(func(t *Tx) error {
+		fn(t)
+		return nil
+	})
 }
 
 // Publisher returns the publisher whose log the transaction concerns.
