@@ -91,7 +91,7 @@ func testUpgradeRepairs(t *testing.T, older string, differences ...difference) {
 
 	for _, b := range load.stopPublishing() {
 		b.Announce(p.Announce)
-		harness.Eventually(t, "both owners have the content of a healthy publisher", func() error { return checkOwners(p.Pool, b) })
+		harness.Eventually(t, "two indexers have the content of a healthy publisher", func() error { return checkTwoReplicas(p.Pool, b) })
 	}
 	load.endPhase("at the end")
 }
@@ -174,6 +174,29 @@ func checkActive(t *testing.T, p *harness.Pool, ix *harness.Indexer) error {
 		}
 	}
 	return fmt.Errorf("pool list prints:\n%s%s", list.Stdout, list.Stderr)
+}
+
+// checkTwoReplicas returns an error unless two indexers return the expected results of each advertisement, and the others no wrong ones.
+// They need not be owners: a segment that was copied while an owner was down can stay at its holder.
+func checkTwoReplicas(p *harness.Pool, b *harness.Ledger) error {
+	for _, ad := range b.Ads {
+		want, none := make(harness.Index), make(harness.Index)
+		for _, mh := range ad.Multihashes {
+			want[string(mh)], none[string(mh)] = b.Want[string(mh)], nil
+		}
+		replicas := 0
+		for _, ix := range p.Indexers {
+			if err := want.CheckBatches(ix.Find); err == nil {
+				replicas++
+			} else if none.CheckBatches(ix.Find) != nil {
+				return fmt.Errorf("%s, %s of %s: %w", ix.Name, ad.Name, b.ID, err)
+			}
+		}
+		if replicas < 2 {
+			return fmt.Errorf("%s of %s has %d replicas, want 2", ad.Name, b.ID, replicas)
+		}
+	}
+	return nil
 }
 
 // checkOwners returns an error unless the publisher b has two owners, and each owner returns exactly the results that b expects.
