@@ -53,7 +53,8 @@ func (ix *Indexer) newMember() *replication.Member {
 		IsDamaged: func() bool {
 			return ix.damage.Detail() != "" || ix.damage.Incomplete() || ix.store.Condition().LostShare > 0
 		},
-		IsRestored: func(publisher peer.ID) bool { return ix.restored.Waiting(publisher) },
+		HasDamagedRows: func() bool { return ix.damage.HasDamagedRows() },
+		IsRestored:     func(publisher peer.ID) bool { return ix.restored.Waiting(publisher) },
 		Release: func(ctx context.Context, publishers []peer.ID) (map[peer.ID]error, error) {
 			return ix.handover.ReleaseAll(ctx, publishers), nil
 		},

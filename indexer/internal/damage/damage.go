@@ -88,6 +88,9 @@ func (r *Record) damagedRows() string {
 	return r.state.Load().Rows
 }
 
+// HasDamagedRows reports whether the rows database is known to be damaged.
+func (r *Record) HasDamagedRows() bool { return r.damagedRows() != "" }
+
 // change modifies the state. The change takes effect even if it cannot be saved. The function must not modify slices in place.
 func (r *Record) change(modify func(*state)) error {
 	r.writing.Lock()

@@ -48,7 +48,7 @@ func askMembers(ctx context.Context, hc *http.Client, find map[peer.ID]string) (
 }
 
 // checkContained returns an error unless other members have all content of the report own. If own is current, they must also have applied
-// its removals.
+// its removals. A damaged store may be unable to send its last entries, so it suffices that they have killed the same items themselves.
 func checkContained(own admin.Coverage, isCurrent bool, members []admin.Coverage) error {
 	byPublisher := make(map[peer.ID][]holdings.Replica)
 	for _, c := range members {
@@ -58,7 +58,8 @@ func checkContained(own admin.Coverage, isCurrent bool, members []admin.Coverage
 	}
 	for _, needed := range holdings.ReplicasOf(own) {
 		others := slices.DeleteFunc(byPublisher[needed.Publisher], func(other holdings.Replica) bool {
-			return isCurrent && holdings.MayMissRemovals(other.CoveredPublisher, needed.CoveredPublisher)
+			isBehind := holdings.MayMissRemovals(other.CoveredPublisher, needed.CoveredPublisher)
+			return isCurrent && isBehind && other.Log.MayHaveKilledItems(needed.Log.Report)
 		})
 		isAlone := !isCurrent && len(others) == 0 // the store may have got content since an older report
 		if isAlone || !holdings.Compare(others, needed, holdings.ReportedContent, 1).Enough() {

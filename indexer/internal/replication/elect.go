@@ -79,7 +79,7 @@ func (m *Member) observe(publisher peer.ID, role store.Role) offer {
 		Standing: placement.Standing{
 			IsReady:       !head.IsLeaving && isWritable && !m.hasResigned.Load() && m.cfg.MayRead(publisher),
 			HasRoom:       m.cfg.Store.Takes(publisher),
-			IsUnreachable: activity.IsUnreachable, IsStuck: activity.IsStuck,
+			IsUnreachable: activity.IsUnreachable, IsStuck: activity.IsStuck, HasDamagedRows: m.cfg.HasDamagedRows(),
 		},
 	}
 }

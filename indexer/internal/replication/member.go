@@ -48,6 +48,7 @@ type Config struct {
 	IsDeleted func(provider peer.ID) bool
 	// IsDamaged reports whether the store may have lost postings. IsIncomplete is true if a scan would not notice that.
 	IsDamaged, IsIncomplete func() bool
+	HasDamagedRows          func() bool
 	// IsRestored reports whether the indexer may have lost entries of a publisher in a restore, and has not caught up yet.
 	IsRestored func(publisher peer.ID) bool
 	Space      func() diskwatch.Space
@@ -182,7 +183,7 @@ func (m *Member) Resign() {
 func (m *Member) watchStore(ctx context.Context) {
 	st := m.cfg.Store
 	var next changetrack.Position
-	var wasAccepting bool
+	var wasAccepting, wasDamaged bool
 	recovered := st.Recovered()
 	for ctx.Err() == nil {
 		durable, changes := st.Durable(), st.ChangeLog.Since(next)
@@ -195,9 +196,11 @@ func (m *Member) watchStore(ctx context.Context) {
 			recovered, needsWants = st.Recovered(), true
 		default:
 		}
-		if changes.All || needsWants {
+		isDamaged := m.cfg.HasDamagedRows()
+		if changes.All || needsWants || isDamaged != wasDamaged {
 			changes.Publishers = m.allPublishers()
 		}
+		wasDamaged = isDamaged
 		m.noteChanges(changes.Publishers)
 		if needsWants {
 			m.renewWants(changes.Publishers...)

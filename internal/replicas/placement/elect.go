@@ -28,6 +28,8 @@ type Standing struct {
 	HasRoom bool
 	// IsUnreachable is true if the owner's last attempt to fetch the publisher's head has failed.
 	IsUnreachable bool
+	// HasDamagedRows is true if the owner may be unable to pass on the entries that it writes.
+	HasDamagedRows bool
 	// IsStuck is true if all of the owner's work on the chain waits for a retry.
 	IsStuck bool
 	Duty    Duty
@@ -51,7 +53,7 @@ func Elect(publisher peer.ID, self Candidate, others []Candidate) Duty {
 		if !other.IsReady || compareCandidates(publisher, self, other) > 0 {
 			continue
 		}
-		if !other.IsStuck {
+		if !other.IsStuck || self.HasDamagedRows {
 			return Follow
 		}
 		duty = Help
@@ -64,6 +66,7 @@ func compareCandidates(publisher peer.ID, a, b Candidate) int {
 	order := cmp.Or(
 		count(a.HasRoom)-count(b.HasRoom),
 		count(b.IsUnreachable)-count(a.IsUnreachable),
+		count(b.HasDamagedRows)-count(a.HasDamagedRows),
 		count(a.Duty == Read)-count(b.Duty == Read))
 	if order != 0 {
 		return order

@@ -19,6 +19,7 @@ func elect(publisher peer.ID, owners string) string {
 		c := placement.Candidate{ID: peer.ID(words[0])}
 		c.IsReady, c.HasRoom = !slices.Contains(words, "behind"), !slices.Contains(words, "full")
 		c.IsUnreachable, c.IsStuck = slices.Contains(words, "unreachable"), slices.Contains(words, "stuck")
+		c.HasDamagedRows = slices.Contains(words, "damaged")
 		if slices.Contains(words, "reading") {
 			c.Duty = placement.Read
 		}
@@ -45,6 +46,10 @@ func TestElect(t *testing.T) {
 		"a reading stuck, b":             "read help",
 		"a reading stuck, b full":        "read help",
 		"a reading stuck, b behind":      "read follow",
+		"a reading damaged, b":           "follow read",
+		"a reading damaged, b damaged":   "read follow",
+		"a reading damaged, b full":      "read follow",
+		"a reading stuck, b damaged":     "read follow",
 		"a reading unreachable stuck, b unreachable stuck": "read help",
 	} {
 		if got := elect(publisher, owners); got != want {
