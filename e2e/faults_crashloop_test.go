@@ -66,7 +66,8 @@ func TestCrashLoopingNodeIsHandedOff(t *testing.T) {
 	b.Announce(p.Announce)
 	harness.UntilIndexed(t, good[0].Ingest, b.Head)
 	b.Want.MustFind(t, p.Frontend, "with an ad that is new")
-	b.Want.MustFind(t, good[0].Find, "at the new owner")
+	// The checkpoint does not wait for the older items, which the new owner stores again in the background.
+	harness.Eventually(t, "the new owner has all content", func() error { return b.Want.Check(good[0].Find) })
 }
 
 // crashInPool kills an indexer for the n-th time, restarts it, and waits until the assigner has recorded the restart.
