@@ -81,6 +81,8 @@ type Indexer struct {
 	Slow bool
 	// Damaged is true if the indexer may have lost content. Its replicas then never justify a deletion on another indexer.
 	Damaged bool
+	// New is true while frontends may be unaware of the indexer.
+	New bool
 	// Frozen is true if the indexer stores no new content. Its publishers move to other indexers.
 	Frozen bool
 	// Standby is true if the indexer gets a publisher only when no other indexer can accept it.

@@ -60,7 +60,7 @@ func (t *tally) pool() *placement.Pool {
 		}
 		m := placement.Member{
 			ID: e.ID, Zone: e.Zone, Room: e.roomForCopies(), IsDown: !e.Reachable, IsDraining: e.Draining, IsPaused: e.Frozen && !e.Full,
-			IsSlow: e.Slow, IsStandby: e.Standby, IsDamaged: e.Damaged,
+			IsSlow: e.Slow, IsStandby: e.Standby, IsDamaged: e.Damaged, IsNew: e.New,
 			Reports: make(map[peer.ID]segment.Report, len(e.Held)), Closed: make(map[peer.ID]bool),
 		}
 		for i := range e.Held {

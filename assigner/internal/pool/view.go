@@ -67,6 +67,7 @@ func (p *Planner) viewOf(now time.Time, wanted []peer.ID, narrow func(*Facts) *F
 			}
 		}
 		ix := n.view(now, p.cfg.Grace)
+		ix.New = p.registry.discoveryLeft(n, now) > 0
 		ix.Held = narrow(n.facts).Held(now)
 		p.registry.markDismissed(n.facts, ix.Held, now)
 		if n.facts.Node.OwnOnly {

@@ -49,6 +49,8 @@ type Member struct {
 	IsStandby bool
 	// IsDamaged is true if the member may have lost postings. Its promises then justify no drop.
 	IsDamaged bool
+	// IsNew is true while frontends may be unaware of the member. No duplicate yields to its items until then.
+	IsNew bool
 	// Closed has the publishers whose log the member keeps, but for whose new content it has no room although it has room for others.
 	Closed  map[peer.ID]bool
 	Reports map[peer.ID]segment.Report // by publisher

@@ -91,7 +91,7 @@ func diverges(member, reader segment.Report) bool {
 func (p *Pool) replicatedLength(q Quorum, publisher peer.ID, id segment.ID) uint32 {
 	have := func(m *Member) uint32 { return m.Reports[publisher].Segments[id].Have }
 	promising := p.matching(func(m *Member) bool {
-		return !m.IsDown && !m.IsDamaged && m.Reports[publisher].Promises(segment.Name{Segment: id, N: 1})
+		return !m.IsDown && !m.IsDamaged && !m.IsNew && m.Reports[publisher].Promises(segment.Name{Segment: id, N: 1})
 	})
 	slices.SortStableFunc(promising, func(a, b *Member) int { return cmp.Compare(have(b), have(a)) })
 	if chosen := q.choose(promising); len(chosen) == q.Members {
