@@ -157,12 +157,12 @@ func (w *world) reviveExpired() {
 // revive starts a dead publisher again. If the pool may have hidden it, lookups may miss its content until the members have noticed.
 func (p *publisher) revive() {
 	w := p.w
+	w.locked(func() { p.expiry = notExpired }) // if the pool has none of its content, that is hidden before any timer has ended
 	if p.host == nil && p.isInactive() {
 		w.locked(func() {
 			p.mayBeForgotten = p.mayBeForgotten || time.Since(p.died) > w.shape.timers.RemoveAfter
 			p.wasDeleted = p.wasDeleted || p.mayBeForgotten
 			p.returning = true
-			p.expiry = notExpired
 		})
 		revived := time.Now()
 		w.tasks.Go(func() { p.awaitReturn(revived) })
