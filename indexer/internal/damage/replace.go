@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -58,6 +59,7 @@ func (r *Restorer) requestReplacement(ctx context.Context) error {
 	if own.Replicas < 2 {
 		return errors.New("the pool is not replicated, or the store has content that is not assigned to it")
 	}
+	own.Publishers = r.withoutDoubt(own.Publishers)
 	if !wait.For(ctx, reportDelay) {
 		return ctx.Err()
 	}
@@ -66,6 +68,17 @@ func (r *Restorer) requestReplacement(ctx context.Context) error {
 		return errors.Join(err, askErr)
 	}
 	return cmp.Or(r.change(func(s *state) { s.Replace, s.Contained = true, unreadable == nil }), ErrReplace)
+}
+
+// withoutDoubt returns a copy of a coverage's publishers, in which the reports that the damage has made unreadable come from memory.
+func (r *Restorer) withoutDoubt(publishers []admin.CoveredPublisher) []admin.CoveredPublisher {
+	publishers = slices.Clone(publishers)
+	for i := range publishers {
+		if p := &publishers[i]; p.Unsure {
+			p.Log, p.Unsure = &admin.Log{Report: r.store.Reader.Logs.ReportFromMemory(p.Publisher)}, false
+		}
+	}
+	return publishers
 }
 
 // CheckMappedContent returns an error unless sound members have what the pool map lists for an indexer. The map of a large pool

@@ -11,13 +11,8 @@ import (
 // Report returns what the store has of a publisher's log, and would still have after a power loss.
 func (c *Store) Report(publisher peer.ID) (report segment.Report, err error) {
 	err = c.viewDurable(publisher, func(t *Tx) {
-		report = segment.Report{Role: roleOf(&t.Head), Forgotten: t.Head.Voided(), Segments: make(map[segment.ID]segment.Holding)}
-		report.HasDuplicates, report.IsUnnamed = t.hasDuplicates(), t.Head.IsUnnamed
-		for _, s := range t.liveSegments() {
-			if holding := holdingOf(s); holding != (segment.Holding{}) {
-				report.Segments[s.ID] = holding
-			}
-		}
+		report = t.summary()
+		report.HasDuplicates = t.hasDuplicates()
 	})
 	c.s.ReadView(func() {
 		if l := c.logs[publisher]; l != nil && l.open != 0 {
@@ -25,6 +20,30 @@ func (c *Store) Report(publisher peer.ID) (report segment.Report, err error) {
 		}
 	})
 	return report, err
+}
+
+// ReportFromMemory is like Report, but reads no rows, so it works if they are damaged. It includes the changes that are not durable yet,
+// and omits Open and HasDuplicates.
+func (c *Store) ReportFromMemory(publisher peer.ID) (report segment.Report) {
+	c.s.ReadView(func() {
+		if l := c.logs[publisher]; l != nil {
+			report = c.newTx(nil, publisher, l).summary()
+		}
+	})
+	return report
+}
+
+// summary returns the part of a report that needs no rows.
+func (t *Tx) summary() segment.Report {
+	report := segment.Report{
+		Role: roleOf(&t.Head), Forgotten: t.Head.Voided(), IsUnnamed: t.Head.IsUnnamed, Segments: make(segment.Holdings),
+	}
+	for _, s := range t.liveSegments() {
+		if holding := holdingOf(s); holding != (segment.Holding{}) {
+			report.Segments[s.ID] = holding
+		}
+	}
+	return report
 }
 
 // LiveDigest returns a digest of the advertisements that have live items in the durable state of a log. Unlike names, it can be compared

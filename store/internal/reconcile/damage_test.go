@@ -3,6 +3,7 @@ package reconcile_test
 import (
 	"errors"
 	"math"
+	"reflect"
 	"slices"
 	"testing"
 	"testing/synctest"
@@ -10,6 +11,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/signpost-index/signpost/internal/content/facts"
+	"github.com/signpost-index/signpost/internal/content/segment"
 	"github.com/signpost-index/signpost/store/internal/engine"
 	"github.com/signpost-index/signpost/store/internal/reconcile"
 	"github.com/signpost-index/signpost/store/internal/rows"
@@ -57,6 +59,24 @@ func TestDamagedEntryFailsWithoutAPanic(t *testing.T) {
 	if failures == 0 {
 		t.Error("no operation has read a damaged entry")
 	}
+}
+
+func TestReportFromMemoryEqualsTheDurableOne(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m, c := openMachine(t, vfs.NewCrashableMem(), engine.Tuning{}), newChain(0)
+		c.publish(facts.Addition, "kept")
+		c.publish(facts.Addition, "removed")
+		m.settle(c)
+		c.publish(facts.Removal, "removed")
+		m.settle(c)
+		m.must(m.s.Sync())
+		want, err := m.Logs.Report(c.publisher)
+		m.must(err)
+		want.Open = segment.ID{}
+		if got := m.Logs.ReportFromMemory(c.publisher); !got.HasItems() || !reflect.DeepEqual(got, want) {
+			t.Errorf("got %+v, want %+v", got, want)
+		}
+	})
 }
 
 // damageEntry overwrites the row of the entry with the given index, and reports whether there is one.
