@@ -11,10 +11,10 @@ import (
 	"github.com/signpost-index/signpost/api/health"
 )
 
-// With one replica, the loss of a machine can destroy content, a holder that is cut off keeps serving removed content, and no probe runs.
+// With one replica, the loss of a machine can destroy content, and no probe runs.
 var lifeBounds = bounds{
 	skipped:  map[probeResult]float64{probeUnreplicated: 1.0 / 3},
-	excused:  map[knownLimit]float64{allLost: 1.0 / 6, cutOff: 0.01},
+	excused:  map[knownLimit]float64{allLost: 1.0 / 6},
 	remedied: map[health.Code]float64{health.PoolNodeSilent: 1.0 / 12},
 }
 
