@@ -31,6 +31,8 @@ const (
 type Peers interface {
 	// Duty returns what this indexer does about a publisher's chain. After a change, the caller must call Ingester.DutyChanged.
 	Duty(publisher peer.ID) placement.Duty
+	// IsReceivingLog reports whether further entries of another owner are about to arrive.
+	IsReceivingLog(publisher peer.ID) bool
 	// Forward tells the reader of a chain that the publisher may have a new head.
 	Forward(info peer.AddrInfo, head cid.Cid)
 	// ActivityChanged is called when the result of Ingester.Activity may have changed, apart from its time.

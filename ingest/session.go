@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -74,6 +75,8 @@ type session struct {
 
 	// skipsBackoff makes unfinished walks resume immediately, until one of them fails to load an ad. Only the scanner uses it.
 	skipsBackoff bool
+	// awaitsEntries is true if the session has left walks to another owner; see recoverCIDs. Only the scanner uses it.
+	awaitsEntries bool
 
 	prefetcher *prefetcher    // prefetches ads; used only by the scanner
 	fetches    sync.WaitGroup // prefetches in flight
@@ -156,6 +159,9 @@ func (s *session) readBacklog(after facts.Position, limit int) ([]job, error) {
 // unread returns up to limit ads at which walks are to resume, newest first. A log that is being deleted has none.
 func (s *session) unread(limit int) ([]store.Waiting, error) {
 	unread, err := s.i.reader.Unread(s.publisher, limit)
+	if slices.ContainsFunc(unread, store.Waiting.IsUnfetchable) {
+		unread, err = nil, s.recoverCIDs(limit)
+	}
 	if errors.Is(err, store.ErrLogBusy) {
 		return nil, nil
 	}
@@ -164,6 +170,17 @@ func (s *session) unread(limit int) ([]store.Waiting, error) {
 		unread[n].Trouble = resumeTrouble(unread[n].Trouble, now, s.longestBackoff())
 	}
 	return unread, err
+}
+
+// recoverCIDs starts the chain over, unless another owner's entries may yet close the walks that cannot resume. Starting over would void
+// that owner's work, and it would then do the same to this one's.
+func (s *session) recoverCIDs(limit int) error {
+	if peers := s.i.cfg.Peers; peers != nil && peers.IsReceivingLog(s.publisher) {
+		s.awaitsEntries = true
+		return nil
+	}
+	defer s.w.requestHead() // the new walk starts there
+	return s.i.reader.RecoverCIDs(s.publisher, limit)
 }
 
 // longestBackoff returns the maximum backoff for an advertisement or a gap; see lane.scheduleRetry.
@@ -252,6 +269,9 @@ func (s *session) outcome(ctx context.Context, err error) outcome {
 		for _, ad := range unread {
 			due(ad.Trouble.Next)
 		}
+	}
+	if s.awaitsEntries {
+		due(time.Now().Add(s.i.cfg.RetryMin))
 	}
 	out.interrupted = out.left && !out.next.After(time.Now())
 	return out

@@ -160,7 +160,7 @@ func (i *Ingester) skimmed() *skimmed.Tracker { return i.cfg.Store.Skimmed }
 
 // skimFromHead schedules the ads from a new head back to the previous one.
 func (s *session) skimFromHead(head cid.Cid) error {
-	unread, err := s.i.reader.Unread(s.publisher, maxGaps)
+	unread, err := s.unread(maxGaps)
 	if err != nil {
 		return err
 	}
@@ -190,7 +190,7 @@ func (k *skim) add(sec *section) {
 
 // skimOnce works on the first section that is due, and reports whether there was one.
 func (s *session) skimOnce(ctx context.Context) (worked bool, err error) {
-	unread, err := s.i.reader.Unread(s.publisher, maxGaps)
+	unread, err := s.unread(maxGaps)
 	if err != nil || len(unread) == 0 && s.w.skim == nil {
 		return false, err
 	}

@@ -111,3 +111,26 @@ func TestReplacementScansEachSourceOnce(t *testing.T) {
 		w.must(expect(got.Postings <= lost.Postings*11/10, "got %d entries, want at most 1.1 times %d", got.Postings, lost.Postings))
 	})
 }
+
+// A new owner gets a long log in several updates. Until the last one, it has an unfinished walk that ends at a removed advertisement.
+func TestNewOwnerOfALongLogFetchesNothing(t *testing.T) {
+	run(t, "indexers=2 replicas=1 frontends=1 bandwidth=32 unobserved", func(w *world) {
+		p := w.publisher("p1")
+		w.do("mute p1; publish p1 1 1; turnover p1 1200; unmute p1; publish p1 1; wait 1m")
+		w.awaitContent(time.Minute)
+		from, to := w.machine("i1"), w.machine("i2")
+		if p.reader() == to {
+			from, to = to, from
+		}
+		start := time.Now()
+		w.do(fmt.Sprintf("at a1 move p1 %s %s; wait 2m", from.name, to.name))
+		w.must(expect(p.reader() == to, "the publisher has not moved to %s", to.name))
+		w.locked(func() {
+			for _, m := range []*machine{from, to} {
+				if at := p.fetched[m.addr][p.chain[len(p.chain)-2].cid]; at.After(start) {
+					w.t.Errorf("%s has read the chain again, %v after the move", m.name, at.Sub(start))
+				}
+			}
+		})
+	})
+}

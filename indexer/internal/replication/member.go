@@ -116,6 +116,8 @@ type chain struct {
 	isFollowed  bool      // see store.Stream.SetFollowed
 	updated     time.Time // when the last update arrived
 	replacement replacement
+	// partlyUpdated is when the last update arrived that has left entries to get. It is zero once they have been applied.
+	partlyUpdated time.Time
 }
 
 // New returns a Member that does nothing until Run is called.
@@ -439,6 +441,14 @@ func (m *Member) Duty(publisher peer.ID) placement.Duty {
 		return c.offer.Standing.Duty
 	}
 	return placement.Follow
+}
+
+// IsReceivingLog implements ingest.Peers. It has a time limit, because the other owner may be unable to send the rest.
+func (m *Member) IsReceivingLog(publisher peer.ID) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	c := m.chains[publisher]
+	return c != nil && time.Since(c.partlyUpdated) < silenceLimit
 }
 
 // Forward implements ingest.Peers.

@@ -120,6 +120,9 @@ func (l *link) apply(ctx context.Context, u *update) {
 	if len(u.Content.Entries) == 0 && m.Duty(publisher) == placement.Read {
 		u.Content.Progress = nil
 	}
+	if !isCurrent {
+		m.notePartialUpdate(publisher)
+	}
 	var err error
 	switch {
 	case l.outgrowsStore(publisher, &u.Content):
@@ -143,9 +146,21 @@ func (l *link) apply(ctx context.Context, u *update) {
 		m.reconsider(publisher)
 	}
 	if c := m.chains[publisher]; c != nil && advances {
-		c.updated = time.Now()
+		c.updated, c.partlyUpdated = time.Now(), time.Now()
+		if isCurrent {
+			c.partlyUpdated = time.Time{}
+		}
 	}
 	l.renew(publisher)
+}
+
+// notePartialUpdate must be called before the store shows such an update; see IsReceivingLog.
+func (m *Member) notePartialUpdate(publisher peer.ID) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if c := m.chains[publisher]; c != nil {
+		c.partlyUpdated = time.Now()
+	}
 }
 
 // outgrowsStore reports whether an update would add advertisements to a log for which only the other member has room. Two full owners

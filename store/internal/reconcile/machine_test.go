@@ -118,9 +118,14 @@ func (m *machine) record(c *chain, ads []*ad, fromHead bool) []*ad {
 	return ads
 }
 
+// unread returns the advertisements that a reader is to fetch. Like the ingester, it starts over if one has no CID.
 func (m *machine) unread(c *chain) []reconcile.Waiting {
 	unread, err := m.Unread(c.publisher, math.MaxInt32)
 	m.must(err)
+	if slices.ContainsFunc(unread, reconcile.Waiting.IsUnfetchable) {
+		m.must(m.RecoverCIDs(c.publisher, math.MaxInt32))
+		return m.unread(c)
+	}
 	return unread
 }
 

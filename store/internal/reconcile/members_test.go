@@ -2,6 +2,7 @@ package reconcile_test
 
 import (
 	"context"
+	"maps"
 	"slices"
 	"testing"
 	"testing/synctest"
@@ -113,6 +114,33 @@ func TestHolderDoesNotGrow(t *testing.T) {
 		}
 		if counts[0] != counts[1] || holder.report(c).Role != segment.Holder {
 			t.Errorf("the frozen member has had %v rows, and reports %+v; want a holder that does not grow", counts, holder.report(c))
+		}
+	})
+}
+
+// TestListingWalksDuringACatchUpWritesNothing lists the unfinished walks after each entry that a new owner gets, as its status does. Most
+// prefixes of the log end in a walk whose next advertisement has been removed, and has no CID any more.
+func TestListingWalksDuringACatchUpWritesNothing(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		reader := openMachine(t, vfs.NewCrashableMem(), engine.Tuning{})
+		owner := openMachine(t, vfs.NewCrashableMem(), engine.Tuning{})
+		c := newChain(0)
+		for _, context := range []string{"a", "b", "c"} {
+			c.publish(facts.Addition, context)
+			c.publish(facts.Removal, context)
+		}
+		reader.settle(c)
+		reader.must(reader.s.Sync())
+
+		for owner.follow(c, reader, 1) > 0 {
+			_, err := owner.Unread(c.publisher, 100)
+			owner.must(err)
+		}
+		if got, want := owner.Logs.Lengths(c.publisher), reader.Logs.Lengths(c.publisher); !maps.Equal(got, want) {
+			t.Errorf("the new owner has the entries %v, want only the reader's %v", got, want)
+		}
+		if work := owner.Work(c.publisher); !work.IsDone() {
+			t.Errorf("the new owner has the work %+v, want none", work)
 		}
 	})
 }

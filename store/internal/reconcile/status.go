@@ -3,6 +3,7 @@ package reconcile
 import (
 	"cmp"
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/ipfs/go-cid"
@@ -151,6 +152,9 @@ type Waiting struct {
 	IsRefill bool
 }
 
+// IsUnfetchable reports whether the log has dropped the advertisement's CID; see Unread.
+func (w Waiting) IsUnfetchable() bool { return !w.CID.Defined() }
+
 // Backlog returns up to limit additions whose multihashes are to be fetched, oldest first. They are above the position after. It may
 // include a few that Begin refuses, while a large removal is being applied.
 func (r *Reader) Backlog(publisher peer.ID, after facts.Position, limit int) (backlog []Waiting, err error) {
@@ -170,29 +174,30 @@ func (r *Reader) Backlog(publisher peer.ID, after facts.Position, limit int) (ba
 }
 
 // Unread returns up to limit advertisements that are to be fetched and passed to Record, newest first. Most are where walks have stopped.
+//
+// The CID of one is undefined if the log has dropped it. That is normal while another owner's entries are arriving, because that owner
+// has dropped what it no longer needed. If no further entries are expected, the reader must call RecoverCIDs.
 func (r *Reader) Unread(publisher peer.ID, limit int) (unread []Waiting, err error) {
 	if r.Logs.Head(publisher).Queued[rows.Unread] == 0 {
 		return nil, nil
 	}
-	isUnfetchable := false
 	err = r.view("read the unfinished walks of", publisher, func(t *tx) {
 		for _, a := range t.Queue(rows.Unread, factlog.Page{NewestFirst: true, Limit: limit}) {
-			isUnfetchable = isUnfetchable || !a.CID().Defined()
 			unread = append(unread, Waiting{CID: a.CID(), Position: cmp.Or(a.Link(), a.Position), Trouble: a.Trouble()})
 		}
 	})
-	if err != nil || !isUnfetchable {
-		return unread, err
-	}
-	// Another writer's entries have caused this. The transaction's step finds those advertisements, and starts over.
-	err = r.update("look for unfetchable advertisements of", publisher, func(t *tx) error {
-		t.Queue(rows.Unread, factlog.Page{NewestFirst: true, Limit: limit})
+	return unread, err
+}
+
+// RecoverCIDs makes the reader walk the whole chain again, if a result of Unread with the same limit has no CID.
+func (r *Reader) RecoverCIDs(publisher peer.ID, limit int) error {
+	return r.update("look for unfetchable advertisements of", publisher, func(t *tx) error {
+		unread := t.Queue(rows.Unread, factlog.Page{NewestFirst: true, Limit: limit})
+		if slices.ContainsFunc(unread, func(a *factlog.Ad) bool { return !a.CID().Defined() && t.QueueOf(a) == rows.Unread }) {
+			t.readAgain()
+		}
 		return nil
 	})
-	if err != nil {
-		return nil, err
-	}
-	return r.Unread(publisher, limit)
 }
 
 // SetTrouble stores the state of the retries of an advertisement that is waiting. It does nothing for any other.

@@ -1,8 +1,6 @@
 package reconcile
 
 import (
-	"slices"
-
 	"github.com/signpost-index/signpost/internal/content/facts"
 	"github.com/signpost-index/signpost/store/internal/factlog"
 	"github.com/signpost-index/signpost/store/internal/rows"
@@ -26,7 +24,7 @@ func (t *tx) step() {
 		}
 	}
 	t.Flush()
-	if t.Head.Reading.NeedsReset || slices.ContainsFunc(t.Loaded(), t.isUnfetchable) {
+	if t.Head.Reading.NeedsReset {
 		t.readAgain()
 	}
 	if head := &t.Head; !head.Reading.NeedsHead && head.Queued[rows.Unread]+head.Queued[rows.Unstored] == 0 {
@@ -91,12 +89,6 @@ func (t *tx) reconcile(c *factlog.Context, budget *int) {
 // metadataOf returns the part of a body that describes its context.
 func metadataOf(body *facts.Body) *facts.Body {
 	return &facts.Body{Provider: body.Provider, ContextID: body.ContextID, Metadata: body.Metadata}
-}
-
-// isUnfetchable reports whether an advertisement is to be fetched, although the log has dropped its CID. That takes entries of several
-// readers, or segments that survive an expiry.
-func (t *tx) isUnfetchable(a *factlog.Ad) bool {
-	return !a.CID().Defined() && t.QueueOf(a) == rows.Unread
 }
 
 // readAgain makes the reader walk the whole chain again, without undoing what an operator has decided.
