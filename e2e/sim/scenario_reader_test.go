@@ -114,9 +114,9 @@ func TestReplacementScansEachSourceOnce(t *testing.T) {
 
 // A new owner gets a long log in several updates. Until the last one, it has an unfinished walk that ends at a removed advertisement.
 func TestNewOwnerOfALongLogFetchesNothing(t *testing.T) {
-	run(t, "indexers=2 replicas=1 frontends=1 bandwidth=32 unobserved", func(w *world) {
+	run(t, "indexers=2 replicas=1 frontends=1 sizes=16384 bandwidth=16 unobserved", func(w *world) {
 		p := w.publisher("p1")
-		w.do("mute p1; publish p1 1 1; turnover p1 1200; unmute p1; publish p1 1; wait 1m")
+		w.do("mute p1; publish p1 1 1; turnover p1 1200; unmute p1; publish p1 1; wait 3m")
 		w.awaitContent(time.Minute)
 		from, to := w.machine("i1"), w.machine("i2")
 		if p.reader() == to {
