@@ -224,6 +224,20 @@ func TestNewMemberInheritsTheLongestSilence(t *testing.T) {
 	}
 }
 
+func TestNewMemberInheritsSilenceBeforeItsFirstAttempt(t *testing.T) {
+	t.Parallel()
+	w, dead := openMember(t, hourly)
+	w.tracker.Assigned(dead, 0)
+	w.tracker.Inherit(dead, 100*time.Hour)
+	if !w.tracker.IsInactive(dead) {
+		t.Errorf("the state is %+v, want the publisher hidden, as it is at the source", w.state(dead))
+	}
+	w.tracker.Reached(dead, nil)
+	if w.tracker.IsInactive(dead) {
+		t.Errorf("the state is %+v, want the publisher active once it has responded", w.state(dead))
+	}
+}
+
 // The repair of damaged rows can leave a publisher in the store without a state. The indexer then copies the content from other members.
 func TestIndexerWithoutStateInheritsAllSilence(t *testing.T) {
 	t.Parallel()

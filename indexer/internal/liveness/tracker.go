@@ -335,7 +335,7 @@ func (t *Tracker) Assigned(id peer.ID, silent time.Duration) {
 }
 
 // Inherit raises the silence of a publisher that does not respond to the silence that another member has measured. The indexer calls it
-// before it copies that member's content, so that hidden content does not return to lookups.
+// before it gets that member's content, so that hidden content does not return to lookups.
 //
 // The last contacts of two members with a dead publisher are at most one polling interval apart. Any further silence at the other member
 // is that member's own fault, and is not inherited. An indexer that has not reached the publisher since its assignment, a restore
@@ -354,7 +354,11 @@ func (t *Tracker) Inherit(id peer.ID, silent time.Duration) {
 // raiseSilence implements Inherit, and reports whether it has changed the publisher's state. The caller holds mu.
 func (t *Tracker) raiseSilence(id peer.ID, silent time.Duration) bool {
 	e := t.entries[id]
-	if e == nil || isGone(e.st.Phase) || !Unanswered(e.st) || e.hasUntriedAnnounce() {
+	if e == nil || isGone(e.st.Phase) {
+		return false
+	}
+	isUntried := e.contactAssumed && !Unanswered(e.st) // the content can arrive before the first attempt has ended
+	if !isUntried && (!Unanswered(e.st) || e.hasUntriedAnnounce()) {
 		return false
 	}
 	c := t.cfg.withOverrides(e.st)
@@ -363,6 +367,9 @@ func (t *Tracker) raiseSilence(id peer.ID, silent time.Duration) bool {
 	}
 	if silent <= e.st.Silent {
 		return false
+	}
+	if isUntried {
+		e.st.Contact = t.now().Add(-silent)
 	}
 	// The inherited silence includes the time that is still unconfirmed here, and the time since the last attempt.
 	e.st.Silent, e.st.Tried, e.unconfirmed = silent, t.now(), 0

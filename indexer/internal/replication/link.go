@@ -66,6 +66,14 @@ type offeredLog struct {
 // isStarting reports whether the owner has only just got its role, or has only just connected.
 func (log *offeredLog) isStarting() bool { return time.Since(log.since) < startingFor }
 
+// silence returns how long the publisher has now been unresponsive for the owner, or 0.
+func (log *offeredLog) silence() time.Duration {
+	if log.offer.Silence <= 0 {
+		return 0
+	}
+	return log.offer.Silence + time.Since(log.offered)
+}
+
 // updateLinks connects to new members, and disconnects from former ones.
 func (m *Member) updateLinks(ctx context.Context, wg *sync.WaitGroup) {
 	members := m.cfg.Members()

@@ -335,13 +335,11 @@ func (m *Member) learnFromOwners(publisher peer.ID) {
 	for _, l := range m.links {
 		if log := l.logs[publisher]; log != nil && (len(best.Addrs) == 0 || log.offer.Standing.Duty == placement.Read) {
 			best = log.offer
-			if best.Silence > 0 {
-				best.Silence += time.Since(log.offered)
-			}
+			best.Silence = log.silence()
 		}
 	}
 	m.mu.Unlock()
-	m.cfg.Liveness.Assigned(publisher, max(best.Silence, 0))
+	m.cfg.Liveness.Assigned(publisher, best.Silence)
 	m.takeAddrs(publisher, best.Addrs)
 }
 

@@ -105,7 +105,9 @@ func (l *link) apply(ctx context.Context, u *update) {
 	log := l.logs[publisher]
 	isAwaited := log != nil && log.number == u.Number && u.Number != 0
 	var cursor store.StreamCursor
+	var silence time.Duration
 	if isAwaited {
+		silence = log.silence()
 		cursor, log.number, log.cursor = log.cursor, 0, store.StreamCursor{}
 	}
 	m.mu.Unlock()
@@ -114,6 +116,9 @@ func (l *link) apply(ctx context.Context, u *update) {
 	}
 
 	advances := u.Content.Advances(cursor)
+	if advances && silence > 0 {
+		m.cfg.Liveness.Inherit(publisher, silence) // the member may have got its role before this link was connected
+	}
 	isCurrent := !advances || u.Content.Progress != nil
 	// After two owners have read concurrently, the one that follows can have all entries but an older head. The reader therefore accepts
 	// another member's progress only together with new entries, after which it fetches the head again.
