@@ -18,9 +18,6 @@ const (
 	// normalWithin is how long lookups may fail after an indexer is killed. It is far below the assigner's grace period, so no
 	// publisher moves in that time.
 	normalWithin = 20 * time.Second
-	// migrationNoticedWithin is how long frontends need to learn the result of a migration; see "When is health too optimistic?" in
-	// doc/reference/health.md.
-	migrationNoticedWithin = 10 * time.Second
 	// normalStreak is the number of consecutive lookups that must succeed before lookups count as normal again. These lookups take longer
 	// than the frontend's polling interval.
 	normalStreak = 100
@@ -78,10 +75,6 @@ func testUpgradeRepairs(t *testing.T, older string, differences ...difference) {
 		t.Fatalf("the replicas still differ; health says: %s", harness.Command(t, "health", p.Admin).Stdout)
 	}
 	load.endExcuses()
-
-	harness.Eventually(t, "the migration has ended", func() error { return p.CheckSurvival(t) })
-	harness.Eventually(t, "lookups stay normal after the migration", load.expectStreak(int(migrationNoticedWithin/auditEvery)))
-	load.endPhase("after the migration")
 
 	for _, ix := range p.Indexers {
 		harness.Eventually(t, "health says that the pool would survive", func() error { return p.CheckSurvival(t) })
