@@ -179,8 +179,11 @@ func (s *session) recoverCIDs(limit int) error {
 		s.awaitsEntries = true
 		return nil
 	}
-	defer s.w.requestHead() // the new walk starts there
-	return s.i.reader.RecoverCIDs(s.publisher, limit)
+	if err := s.i.reader.RecoverCIDs(s.publisher, limit); err != nil {
+		return err
+	}
+	s.w.requestHead() // the new walk starts there
+	return nil
 }
 
 // longestBackoff returns the maximum backoff for an advertisement or a gap; see lane.scheduleRetry.
